@@ -19,7 +19,8 @@
 //! // The receiving program, on any machine.
 //! let receiving = Node::builder().start().await?;
 //! let address = sending.local_addr().ok_or("not listening")?;
-//! let mut receiver = receiving.receiver(format!("{address}/orders")).from(Start::Earliest).open().await?;
+//! let receiver = receiving.receiver(format!("{address}/orders"));
+//! let mut receiver = receiver.from(Start::Earliest).open().await?;
 //! let record = receiver.recv().await?.ok_or("sealed")?;
 //! assert_eq!(record.payload, "one coffee");
 //!
@@ -29,30 +30,59 @@
 //! # Ok(()) }
 //! ```
 //!
-//! | task | types |
-//! |---|---|
-//! | hold channels, listen, shut down | [`Node`], [`NodeBuilder`] |
-//! | send, to this or another node | [`Sender`], [`Sent`], [`SenderBuilder`] |
-//! | store records together, on a condition, or exactly once | [`Sender::append`], [`Append`] |
-//! | receive, from this or another node | [`Receiver`], [`ReceiverBuilder`], [`Start`], [`Record`] |
-//! | choose when a record is acknowledged | [`Durability`] |
-//! | handle errors, and know whether to retry | [`Error`], [`ErrorKind`] |
+//! # Handles
+//!
+//! Everything begins at a node. Its methods return builders, and `open` turns a builder into a handle. The page of each has an example.
+//!
+//! | task | begin with | builder | handles |
+//! |---|---|---|---|
+//! | hold channels, listen, shut down | `Node::builder()` | [`NodeBuilder`](generic::NodeBuilder) | [`Node`](generic::Node) |
+//! | send, to this or another node | `node.sender(name)` | [`SenderBuilder`](generic::SenderBuilder) | [`Sender`], [`Sent`] |
+//! | store all records or none | `sender.append(records)` | | [`Append`] |
+//! | receive one channel | `node.receiver(name)` | [`ReceiverBuilder`](generic::ReceiverBuilder) | [`Receiver`](generic::Receiver) |
+//! | receive by pattern, or from all nodes | `node.receiver_of(pattern)` | [`PatternBuilder`](generic::PatternBuilder) | [`PatternReceiver`](generic::PatternReceiver) |
+//! | send into partitions by key | `.partitions(count)` | [`PartitionedBuilder`](generic::PartitionedBuilder) | [`PartitionedSender`](generic::PartitionedSender) |
+//! | share records among workers | `node.worker(name)` | [`WorkerBuilder`](generic::WorkerBuilder) | [`Worker`](generic::Worker), [`Job`](generic::Job), [`Stopper`] |
+//! | wait for a worker's result | `sender.call(job)` | | [`Call`] |
+//! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`] | [`Typed`], [`TypedJob`] |
+//! | copy channels to a hub | `node.push(pattern, to)` | [`PushBuilder`](generic::PushBuilder) | |
+//! | list and message a cluster's nodes | `node.members()` | | [`Members`](generic::Members) |
+//!
+//! A sender takes bytes, or a [`NewRecord`] with a key and headers. A receiver begins at a [`Start`], returns each [`Record`], and has a
+//! [`Position`] from which a later run can resume. Every [`Error`] has an [`ErrorKind`], and says whether to retry.
+//!
+//! # Runtimes and `Rt::Output`
+//!
+//! Most handles are written once for all runtimes, in the module [`generic`], where the parameter `Rt` stands for the runtime. Programs
+//! use the aliases that fill it in. A method that has to wait returns `Rt::Output<T>`, which these pages also write as
+//! `<Rt as Runtime>::Output<T>`:
+//!
+//! | import | runtime | `Rt::Output<T>` | call |
+//! |---|---|---|---|
+//! | `netchan::Node` | tokio | a future of `T` | `node.info("orders").await?` |
+//! | `netchan::smol::Node` | smol | a future of `T` | `node.info("orders").await?` |
+//! | `netchan::blocking::Node` | plain threads | `T` itself | `node.info("orders")?` |
+//!
+//! So read `fn open(self) -> Rt::Output<Result<Rt::Sender, Error>>` as `async fn open(self) -> Result<Sender, Error>`. These futures
+//! are `Send` and borrow nothing, so they can be spawned. One program can use several runtimes.
+//!
+//! # Durability
 //!
 //! A record is *queued* when [`Sender::send`] is ready: its order is fixed. It is *written* when it survives a crash of the
 //! process, and *durable* when it survives a power failure. The channel's [`Durability`] says when receivers see it: by
 //! default, when it is durable.
 //!
-//! | feature | |
+//! # Features
+//!
+//! | feature | adds |
 //! |---|---|
 //! | `tokio` (default) | the items of this page, with `async` methods on tokio |
 //! | `smol` | the module `smol`, the same on smol |
 //! | `blocking` | the module `blocking`, the same on plain threads: each call blocks until it is done |
 //! | `postcard` (default), `json`, `messagepack`, `cbor` | codecs of typed values, and serde for [`Position`] |
-//! | `encryption` (default), `zstd`, `sink` | encrypted values; Zstandard; senders as sinks |
+//! | `encryption` (default), `zstd`, `sink` | encrypted values; Zstandard; senders as sinks, `RecordSink` and `ValueSink` |
 //! | `lan` (default) | finding the nodes of the local network |
 //! | `bucket`, `bucket-google`, `bucket-azure` | the module `bucket`: a copy of the data directory in S3 or a folder; at Google; at Azure |
-//!
-//! One program can use several runtimes.
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -72,9 +102,23 @@ pub use netchan_store_bucket as bucket;
 #[cfg(feature = "tokio")]
 pub use netchan_tokio::*;
 
+/// The handles for any runtime `Rt`, with their descriptions and examples.
+///
+/// Programs use the aliases for their runtime: `netchan::Node` is `generic::Node<Tokio>`. The [front page](crate#runtimes-and-rtoutput)
+/// explains how to read the signatures.
+// Rustdoc shows the methods of an alias, and finds them in a search, only if this crate has a page for its type.
+pub mod generic {
+    #[doc(inline)]
+    pub use netchan_node::api::{
+        Job, Members, Node, NodeBuilder, PartitionedBuilder, PartitionedSender, PatternBuilder,
+        PatternReceiver, PushBuilder, Receiver, ReceiverBuilder, SenderBuilder, Worker, WorkerBuilder,
+    };
+}
+
 /// The earlier name of the module `blocking`. It also has the standard library's items, so that paths such as
 /// `std::time::Duration` mean the same after `use netchan::*`.
 #[cfg(feature = "std")]
+#[cfg_attr(docsrs, doc(hidden))] // Elsewhere, the check of SemVer would take it for removed.
 pub mod std {
     #[doc(no_inline)]
     pub use ::std::*;

@@ -159,7 +159,8 @@ impl From<ConnectionError> for DisconnectReason {
     }
 }
 
-/// The old name of [`ConnectingMachine`].
+#[doc(hidden)]
+#[deprecated(note = "use `ConnectingMachine`")]
 pub use ConnectingMachine as Dialling;
 #[doc(hidden)]
 #[deprecated(note = "use `DisconnectReason`")]

@@ -39,6 +39,24 @@ pub trait BlockingRuntime: Handles {
 }
 
 /// A job whose result is awaited. Made by [`Sender::call`]; nothing is sent before [`wait`](Self::wait).
+///
+/// # Examples
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::blocking::Node::builder().in_memory().start()?;
+/// let capitals = node.sender("capitals").open()?;
+/// let worker = node.worker("capitals").open()?; // It is usually in another program.
+/// std::thread::spawn(move || {
+///     while let Some(job) = worker.next()? {
+///         let result = job.payload.to_ascii_uppercase();
+///         job.done_with(result)?;
+///     }
+///     Ok::<_, netchan::blocking::Error>(())
+/// });
+///
+/// assert_eq!(capitals.call("tea").wait()?.payload, "TEA");
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing is sent before wait()"]
 #[derive(Debug)]
 pub struct Call<Rt, T = Record> {
@@ -78,6 +96,21 @@ impl<Rt: BlockingRuntime, T> Call<Rt, T> {
 }
 
 /// Records that are stored all or not at all. Made by [`Sender::append`]; nothing is sent before [`wait`](Self::wait).
+///
+/// # Examples
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::blocking::Node::builder().in_memory().start()?;
+/// use netchan::blocking::{ErrorKind, Offset};
+///
+/// let seats = node.sender("seats").open()?;
+/// seats.append(["ann takes 7A", "ann takes 7B"]).if_next(Offset(0)).wait()?;
+///
+/// // Bob has not seen these two, so he has to read them and decide again.
+/// let refused = seats.append(["bob takes 7B"]).if_next(Offset(0)).wait().unwrap_err();
+/// assert_eq!(refused.kind(), ErrorKind::Conflict { next: Offset(2) });
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing is sent before wait()"]
 #[derive(Debug)]
 pub struct Append<Rt> {
@@ -115,6 +148,18 @@ impl<Rt: BlockingRuntime> Append<Rt> {
 ///
 /// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
 /// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
+///
+/// # Examples
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::blocking::Node::builder().in_memory().start()?;
+/// let orders = node.sender("orders").open()?;
+/// orders.send("one coffee")?;
+/// orders.send("two teas")?;
+/// orders.flush()?; // Both are durable now.
+/// assert_eq!(orders.info()?.records(), 2);
+/// # Ok(()) }
+/// ```
 pub struct Sender<Rt> {
     sender: sender::Sender,
     adapter: PhantomData<fn() -> Rt>,
@@ -367,6 +412,20 @@ pub(super) fn wait<Rt: BlockingRuntime, T>(work: impl Future<Output = Result<T, 
 }
 
 /// A record that was sent. Cheap to clone.
+///
+/// # Examples
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::blocking::Node::builder().in_memory().start()?;
+/// use netchan::blocking::Offset;
+///
+/// let orders = node.sender("orders").open()?;
+/// let sent = orders.send("one coffee")?;
+/// sent.written()?; // It survives a crash of the process.
+/// sent.durable()?; // It survives a power failure.
+/// assert_eq!(sent.offset(), Some(Offset(0)));
+/// # Ok(()) }
+/// ```
 pub struct Sent<Rt> {
     sent: sender::Sent,
     adapter: PhantomData<fn() -> Rt>,
@@ -425,6 +484,19 @@ impl<Rt: BlockingRuntime> Sent<Rt> {
 ///
 /// It is also an [`Iterator`] of records and errors. It continues after a gap, and ends with the channel or after an
 /// error that ended the receiver.
+///
+/// # Examples
+/// ```
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::blocking::Node::builder().in_memory().start()?;
+/// # node.sender("orders").open()?.send("one coffee")?.durable()?;
+/// use netchan::blocking::Start;
+///
+/// for order in node.receiver("orders").from(Start::Earliest).follow(false).open()? {
+///     println!("{:?}", order?.payload);
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 pub struct Receiver<Rt: Runtime>(api::Receiver<Rt>);
 

@@ -36,6 +36,28 @@ pub enum MemberEvent {
 /// The cluster that a node has joined. Made by [`Node::members`](crate::Node::members).
 ///
 /// Clones share their events: each event goes to one of them.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let directory = directory.path();
+/// use netchan::{MemberEvent, Node};
+///
+/// let builder = |name| Node::builder().data_dir(directory.join(name)).listen("127.0.0.1:0");
+/// let first = builder("first").join(None::<&str>).start().await?; // It begins the cluster.
+/// let members = first.members()?;
+///
+/// let seed = first.local_addr().ok_or("not listening")?.to_string();
+/// let second = builder("second").join([seed]).start().await?;
+/// let inbox = second.members()?;
+///
+/// if let MemberEvent::Joined(member) = members.next_event().await {
+///     members.send(member.node, "welcome").await?;
+///     assert_eq!(inbox.recv().await.bytes, "welcome");
+/// }
+/// # Ok(()) }
+/// ```
 pub struct Members<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     /// The members that the program knows from events.

@@ -35,6 +35,30 @@ use crate::target::{Remote, Target, parse_channels, parse_names, parse_node};
 /// serving. Records that were sent are still written, and records sent to other nodes are still delivered,
 /// but only while the program and its runtime run. Dropping never blocks, so call [`shutdown`](Self::shutdown)
 /// before leaving `main`.
+///
+/// `Rt` is the runtime. A method that returns [`Rt::Output<T>`](Runtime::Output) gives a future of `T` on tokio and smol, and `T` itself
+/// on plain threads.
+///
+/// # Examples
+/// A name alone means a channel of this machine or its cluster. `HOST:PORT/NAME` means one of another node.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// use netchan::{Node, Start};
+/// use std::time::Duration;
+///
+/// let node = Node::builder().data_dir(directory.path()).start().await?;
+/// let orders = node.sender("orders/eu").open().await?;
+/// orders.send("one coffee").await?.durable().await?;
+///
+/// let mut receiver = node.receiver("orders/eu").from(Start::Earliest).open().await?;
+/// assert_eq!(receiver.recv().await?.ok_or("sealed")?.payload, "one coffee");
+/// assert_eq!(node.channels("orders/").await?[0].name.as_str(), "orders/eu");
+///
+/// node.shutdown(Duration::from_secs(5)).await?.into_result()?;
+/// # Ok(()) }
+/// ```
 pub struct Node<Rt: Runtime>(pub(crate) Arc<NodeRuntime<Rt>>);
 
 impl<Rt: Runtime> Clone for Node<Rt> {
@@ -517,6 +541,14 @@ impl<Rt: Runtime> Node<Rt> {
     ///
     /// # Cancel safety
     /// Dropping it closes the connection.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example(node: netchan::Node) -> Result<(), netchan::Error> {
+    /// // The other machine has called `node.receiver("app").accept_on(listener)`.
+    /// node.dial("receiver.example:5000").await
+    /// # }
+    /// ```
     pub fn dial(&self, address: impl AsRef<str>) -> Rt::Output<Result<(), Error>> {
         let (runtime, remote) = (Arc::clone(&self.0), address.as_ref().parse::<Remote>());
         Rt::try_run(async move {

@@ -19,6 +19,28 @@ use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
 
 /// Settings of a node. Made by [`Node::builder`].
+///
+/// # Examples
+/// A node needs a data directory only for channels of its own, and an address only if others connect to it.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// use netchan::Node;
+///
+/// let server = Node::builder()
+///     .data_dir(directory.path())
+///     .listen("127.0.0.1:0")
+///     .token("known to both sides")
+///     .start()
+///     .await?;
+/// let address = server.local_addr().ok_or("not listening")?;
+///
+/// let client = Node::builder().token("known to both sides").start().await?;
+/// let orders = client.sender(format!("{address}/orders")).open().await?;
+/// orders.send("one coffee").await?.durable().await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug)]
 #[must_use = "nothing happens before start()"]
 pub struct NodeBuilder<Rt> {

@@ -16,6 +16,18 @@ use crate::error::{Error, ErrorKind};
 
 /// Settings of a sender into a channel with partitions. Made by [`SenderBuilder::partitions`] and
 /// [`SenderBuilder::partitioned`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// node.sender("orders").partitions(4).open().await?;
+///
+/// // A later sender need not know the number.
+/// let orders = node.sender("orders").partitioned().open().await?;
+/// assert_eq!(orders.count().get(), 4);
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct PartitionedBuilder<Rt: Runtime> {
     builder: SenderBuilder<Rt>,

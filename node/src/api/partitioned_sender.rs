@@ -20,6 +20,24 @@ use crate::error::Error;
 /// order. Records without a key go to the partitions in turn.
 ///
 /// `S` is the sender type of the runtime, which determines whether methods block.
+///
+/// # Examples
+/// `orders@0` names one partition, and the pattern `orders@*` all of them.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::{NewRecord, Start};
+///
+/// let orders = node.sender("orders").partitions(4).open().await?;
+/// orders.send(NewRecord::new("one coffee").key("table-7")).await?;
+/// orders.send(NewRecord::new("the bill").key("table-7")).await?;
+///
+/// let mut all = node.receiver_of("orders@*").from(Start::Earliest).open().await?;
+/// assert_eq!(all.recv().await?.ok_or("ended")?.record.payload, "one coffee");
+/// assert_eq!(all.recv().await?.ok_or("ended")?.record.payload, "the bill");
+/// # Ok(()) }
+/// ```
 pub struct PartitionedSender<Rt: Handles, S = <Rt as Handles>::Sender> {
     pub(super) of: Arc<PartitionSenders>,
     pub(super) handles: PhantomData<fn() -> (Rt, S)>,

@@ -29,6 +29,24 @@ use crate::{error::ErrorKind, event::Event};
 ///
 /// Without an address, a pattern selects channels of this machine. Only `NAME@*`, the partitions of one channel, is
 /// [looked for in the cluster](crate::Node::locate) as that channel is.
+///
+/// # Examples
+/// The node applies a filter to all channels, and sends only the records that match.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::Start;
+///
+/// node.sender("logs/web").open().await?.append(["started"]).await?;
+/// node.sender("logs/db").open().await?.append(["started", "error: disk full"]).await?;
+///
+/// let logs = node.receiver_of("logs/*").from(Start::Earliest).follow(false);
+/// let mut errors = logs.filter("payload contains 'error'").open().await?;
+/// assert_eq!(errors.recv().await?.ok_or("none")?.channel.as_str(), "logs/db");
+/// assert!(errors.recv().await?.is_none());
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct PatternBuilder<Rt: Runtime> {
     source: Source<Rt, PatternOptions>,

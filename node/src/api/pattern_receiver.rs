@@ -42,6 +42,19 @@ use crate::sync::{Mutex, MutexGuard};
 ///
 /// Like a [`Receiver`], it works only while it is polled, and is a stream; with threads, an iterator. `R` is
 /// the receiver type of the runtime, which determines whether methods block.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// let mut logs = node.receiver_of("logs/**").open().await?;
+/// node.sender("logs/web").open().await?.send("started").await?;
+///
+/// let received = logs.recv().await?.ok_or("ended")?;
+/// assert_eq!(received.channel.as_str(), "logs/web");
+/// assert_eq!(received.record.payload, "started");
+/// # Ok(()) }
+/// ```
 pub struct PatternReceiver<Rt: Handles, R = <Rt as Handles>::Receiver> {
     /// Only `&self` methods lock it; the others have `&mut`.
     driver: Mutex<PatternDriver<Rt>>,

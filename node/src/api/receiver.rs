@@ -28,6 +28,29 @@ use crate::sync::{Mutex, MutexGuard};
 ///
 /// It is also a [`Stream`] of records and errors. The stream ends with the channel, and after an error that ended the
 /// receiver.
+///
+/// # Examples
+/// With a [cursor](crate::ReceiverBuilder::cursor), the next run of a program continues after its last commit.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// # node.sender("orders").open().await?.append(["one coffee", "two teas"]).await?;
+/// # node.seal("orders").await?;
+/// use netchan::Start;
+///
+/// let mut orders = node.receiver("orders").from(Start::Earliest).cursor("kitchen").open().await?;
+/// loop {
+///     match orders.recv().await {
+///         Ok(Some(order)) => println!("{}: {:?}", order.offset, order.payload),
+///         Ok(None) => break, // The channel is sealed.
+///         Err(error) if error.kind().is_loss() => eprintln!("{error}"), // Records follow.
+///         Err(error) => return Err(error.into()),
+///     }
+///     orders.commit_received().await?;
+/// }
+/// # Ok(()) }
+/// ```
 pub struct Receiver<Rt: Runtime> {
     name: ChannelName,
     /// Only `&self` methods lock it; the others have `&mut`.
@@ -323,6 +346,18 @@ impl<Rt: Runtime> Receiver<Rt> {
     ///
     /// # Cancel safety
     /// Cancel safe: no event and no record is lost.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = netchan::Node::builder().in_memory().start().await?;
+    /// use netchan::Event;
+    ///
+    /// let mut receiver = node.receiver("later").open().await?;
+    /// assert!(matches!(receiver.next_event().await, Some(Event::Connected { .. })));
+    /// assert!(matches!(receiver.next_event().await, Some(Event::Waiting)));
+    /// # Ok(()) }
+    /// ```
     pub async fn next_event(&mut self) -> Option<Event> {
         poll_fn(|cx| self.poll_event(cx)).await
     }

@@ -20,6 +20,22 @@ use crate::event::{self, Events};
 use crate::target::Target;
 
 /// Settings of a receiver. Made by [`Node::receiver`](crate::Node::receiver).
+///
+/// # Examples
+/// By default a receiver gets only new records, and waits for them. This one reads the last record and ends.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::Start;
+///
+/// node.sender("numbers").open().await?.append(["one", "two", "three"]).await?;
+///
+/// let mut last = node.receiver("numbers").from(Start::Last(1)).follow(false).open().await?;
+/// assert_eq!(last.recv().await?.ok_or("empty")?.payload, "three");
+/// assert!(last.recv().await?.is_none());
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct ReceiverBuilder<Rt: Runtime>(Source<Rt, ReceiverOptions>);
 

@@ -27,6 +27,28 @@ use crate::target::Target;
 /// Durability, interval, retention, compression and segment size apply if the sender creates the channel, on
 /// this node or on another one; an existing channel keeps its own. The node that has the channel chooses what is
 /// not set here. A node of an older version ignores everything but the durability.
+///
+/// # Examples
+/// This sender creates a channel on another node. The channel keeps its records for a day, and does not wait for syncs.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let server = netchan::Node::builder().data_dir(directory.path()).listen("127.0.0.1:0").start().await?;
+/// # let address = server.local_addr().ok_or("not listening")?;
+/// # let node = netchan::Node::builder().start().await?;
+/// use netchan::{Durability, NewRecord, Offset, Retention};
+/// use std::time::Duration;
+///
+/// let day = Retention { max_age: Some(Duration::from_secs(86_400)), ..Retention::default() };
+/// let prices = node.sender(format!("{address}/prices"));
+/// let prices = prices.durability(Durability::Os).retention(day).open().await?;
+///
+/// let sent = prices.send(NewRecord::new("3.20").key("coffee")).await?;
+/// sent.written().await?;
+/// assert_eq!(sent.offset(), Some(Offset(0)));
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct SenderBuilder<Rt: Runtime> {
     pub(crate) runtime: Arc<NodeRuntime<Rt>>,

@@ -108,6 +108,7 @@ impl ShutdownReport {
 }
 
 /// The earlier name of [`ShutdownReport`].
+#[doc(hidden)]
 #[deprecated(note = "use `ShutdownReport`")]
 pub type Left = ShutdownReport;
 

@@ -196,7 +196,10 @@ pub trait TaskHandle: Future<Output = ()> + Send + Unpin + 'static {
 /// implementation without a runtime relies on this: it collects what was pending in one poll, and waits for
 /// that. The exception is [`WRITES_ON_ANY_THREAD`](Self::WRITES_ON_ANY_THREAD).
 pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
-    /// What methods return to the program: a future, or the result itself.
+    /// What a method that waits returns to the program.
+    ///
+    /// On tokio and smol it is `Pin<Box<dyn Future<Output = T> + Send>>`, so read the method as an `async fn` that returns `T`. On plain
+    /// threads it is `T`, and the method blocks.
     type Output<T: Send + 'static>;
     /// A byte stream of any kind.
     type Stream: Send + Unpin + 'static;

@@ -12,6 +12,7 @@ use crate::wire::{
 macro_rules! requests {
     ($($method:ident, $event:ident => $request:ident($payload:ty);)*) => {
         impl Connection {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `request`")]
             pub fn $method(&mut self, payload: &$payload) -> Result<StreamId, Full> {
                 self.request(Request::$request(payload.clone()))
@@ -19,6 +20,7 @@ macro_rules! requests {
         )*}
 
         impl Message {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `Message::Request`")]
             pub fn $request(payload: $payload) -> Message {
                 Message::Request(Request::$request(payload))
@@ -26,6 +28,7 @@ macro_rules! requests {
         )*}
 
         impl Event {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `Event::Request`")]
             pub fn $event(id: StreamId, payload: $payload) -> Event {
                 Event::Request(id, Request::$request(payload))
@@ -37,6 +40,7 @@ macro_rules! requests {
 macro_rules! replies {
     ($($method:ident, $variant:ident => $reply:ident($payload:ty);)*) => {
         impl Connection {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `reply`")]
             pub fn $method(&mut self, id: StreamId, payload: &$payload) {
                 self.reply(id, Reply::$reply(payload.clone()));
@@ -44,6 +48,7 @@ macro_rules! replies {
         )*}
 
         impl Message {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `Message::Reply`")]
             pub fn $variant(payload: $payload) -> Message {
                 Message::Reply(Reply::$reply(payload))
@@ -51,6 +56,7 @@ macro_rules! replies {
         )*}
 
         impl Event {$(
+            #[doc(hidden)]
             #[deprecated(note = "use `Event::Reply`")]
             pub fn $variant(id: StreamId, payload: $payload) -> Event {
                 Event::Reply(id, Reply::$reply(payload))
@@ -88,6 +94,7 @@ replies! {
 }
 
 impl Connection {
+    #[doc(hidden)]
     #[deprecated(note = "use `request`")]
     pub fn status(&mut self) -> Result<StreamId, Full> {
         self.request(Request::Status)
@@ -95,11 +102,13 @@ impl Connection {
 }
 
 impl Message {
+    #[doc(hidden)]
     #[deprecated(note = "use `Message::Request`")]
     pub const Status: Message = Message::Request(Request::Status);
 }
 
 impl Event {
+    #[doc(hidden)]
     #[deprecated(note = "use `Event::Request`")]
     pub fn StatusRequest(id: StreamId) -> Event {
         Event::Request(id, Request::Status)

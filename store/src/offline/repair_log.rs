@@ -78,6 +78,7 @@ pub struct RepairReport {
     /// Damage that was left as it was.
     pub unrepaired: Vec<Unrepaired>,
     /// A copy of `unrepaired`.
+    #[doc(hidden)]
     #[deprecated(note = "use `unrepaired`")]
     pub left: Vec<Unrepaired>,
     /// The number of further steps.

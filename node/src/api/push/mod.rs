@@ -23,6 +23,24 @@ type Listener = Box<dyn FnMut(Error) + Send>;
 ///
 /// The hub stores how far each log is copied, so a push continues exactly after an outage or a kill. A replaced disk has new logs,
 /// whose records follow the earlier ones. Copies keep their keys, headers, codec and partitions, and get the hub's offsets and times.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let hub = netchan::Node::builder().data_dir(directory.path().join("hub")).listen("127.0.0.1:0").start().await?;
+/// # let address = hub.local_addr().ok_or("not listening")?;
+/// # let device = netchan::Node::builder().data_dir(directory.path().join("device")).start().await?;
+/// device.sender("logs/app").open().await?.send("started").await?.durable().await?;
+///
+/// let to = format!("{address}/hosts/web1/");
+/// assert_eq!(device.push("logs/**", &to).follow(false).run().await?, 1);
+/// assert_eq!(hub.info("hosts/web1/logs/app").await?.records(), 1);
+///
+/// // The next push sends only what is new.
+/// assert_eq!(device.push("logs/**", &to).follow(false).run().await?, 0);
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before run()"]
 pub struct PushBuilder<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,

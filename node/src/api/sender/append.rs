@@ -18,6 +18,21 @@ use crate::error::{Error, ErrorKind};
 ///
 /// # Cancel safety
 /// If dropped after its first poll, all records and the note are stored, or nothing is. With a note, [`Sender::producer`] tells which.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::{ErrorKind, Offset};
+///
+/// let seats = node.sender("seats").open().await?;
+/// seats.append(["ann takes 7A", "ann takes 7B"]).if_next(Offset(0)).await?;
+///
+/// // Bob has not seen these two, so he has to read them and decide again.
+/// let refused = seats.append(["bob takes 7B"]).if_next(Offset(0)).await.unwrap_err();
+/// assert_eq!(refused.kind(), ErrorKind::Conflict { next: Offset(2) });
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing is sent before it is awaited"]
 pub struct Append {
     /// Taken by the first poll.

@@ -120,6 +120,23 @@ impl Drop for Waiting {
 /// # Cancel safety
 /// Dropped, it no longer waits. A job that is stored is done all the same, and its result goes to the channel
 /// `NAME.results`.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use std::time::Duration;
+///
+/// let capitals = node.sender("capitals").open().await?;
+/// let worker = node.worker("capitals").open().await?; // It is usually in another program.
+/// tokio::spawn(worker.run(1, |job| async move {
+///     Ok::<_, netchan::Error>(job.payload.to_ascii_uppercase())
+/// }));
+///
+/// let answer = capitals.call("tea").timeout(Duration::from_secs(60)).await?;
+/// assert_eq!(answer.payload, "TEA");
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing is sent before it is awaited"]
 pub struct Call<T = Record> {
     callers: Option<Arc<Callers>>,

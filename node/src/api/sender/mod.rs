@@ -41,6 +41,22 @@ use crate::typed::not_encrypted;
 ///
 /// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
 /// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
+///
+/// # Examples
+/// Sending only queues a record. Send many and wait once, so that they share a sync to disk.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::NewRecord;
+///
+/// let orders = node.sender("orders").open().await?;
+/// orders.send("one coffee").await?;
+/// orders.send(NewRecord::new("two teas").key("table-7").header("waiter", "ann")).await?;
+/// orders.flush().await?; // Both are durable now.
+/// assert_eq!(orders.info().await?.records(), 2);
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Sender {
     /// The destination that it was opened with.

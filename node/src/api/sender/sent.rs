@@ -14,6 +14,20 @@ use crate::client::publisher;
 use crate::error::Error;
 
 /// A record that was sent. Cheap to clone.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::Offset;
+///
+/// let orders = node.sender("orders").open().await?;
+/// let sent = orders.send("one coffee").await?;
+/// sent.written().await?; // It survives a crash of the process.
+/// sent.durable().await?; // It survives a power failure.
+/// assert_eq!(sent.offset(), Some(Offset(0)));
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Sent(Place);
 

@@ -27,6 +27,18 @@ impl Sender {
 /// the channel.
 ///
 /// All its futures are cancel safe: no record is lost or sent twice.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use futures_util::{StreamExt, stream};
+///
+/// let orders = node.sender("orders").open().await?;
+/// stream::iter(["one coffee", "two teas"]).map(Ok).forward(orders.into_sink()).await?;
+/// assert_eq!(node.info("orders").await?.records(), 2);
+/// # Ok(()) }
+/// ```
 pub struct RecordSink<R> {
     sender: Sender,
     waiting: Option<R>,

@@ -23,6 +23,23 @@ use crate::typed::{Encryption, EncryptionKey, Lz4};
 /// [`ErrorKind::Content`](crate::ErrorKind::Content).
 ///
 /// It has the settings of the builder that it was made from, so those can be made before or after `typed`.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::{EncryptionKey, ErrorKind};
+///
+/// let key = EncryptionKey::random()?; // Keep it: the values cannot be read without it.
+/// let sender = node.sender("pins").typed::<u16>().encrypt(&key).open().await?;
+/// let mut receiver = node.receiver("pins").typed::<u16>().encrypt(&key).open().await?;
+/// sender.send(&1234).await?;
+/// assert_eq!(receiver.recv().await?.ok_or("sealed")?.value, 1234);
+///
+/// let unencrypted = node.sender("pins").typed::<u16>().open().await;
+/// assert_eq!(unencrypted.unwrap_err().kind(), ErrorKind::Content);
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct TypedBuilder<B, T> {
     builder: B,

@@ -29,6 +29,26 @@ use crate::typed::Form;
 /// would store bytes fail with [`ErrorKind::Content`](crate::ErrorKind::Content).
 ///
 /// A typed sender is cheap to clone.
+///
+/// # Examples
+/// `json` needs the feature of that name. `typed` uses postcard, a binary format that is on by default.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct Order {
+///     item: String,
+///     cents: u32,
+/// }
+///
+/// let sender = node.sender("orders").json::<Order>().open().await?;
+/// let mut receiver = node.receiver("orders").json::<Order>().open().await?;
+///
+/// sender.send(&Order { item: "coffee".into(), cents: 320 }).await?;
+/// assert_eq!(receiver.recv().await?.ok_or("sealed")?.value.cents, 320);
+/// # Ok(()) }
+/// ```
 pub struct Typed<H, T> {
     pub(super) handle: H,
     pub(super) form: Form<T>,

@@ -98,6 +98,18 @@ impl<T: 'static> Typed<Sender, T> {
 
 /// A [`Sink`](futures_sink::Sink) that sends values into a channel; see [`RecordSink`]. Made by
 /// [`Typed::into_sink`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use futures_util::{StreamExt, stream};
+///
+/// let prices = node.sender("prices").json::<u32>().open().await?;
+/// stream::iter([320, 280]).map(Ok).forward(prices.into_sink()).await?;
+/// assert_eq!(node.info("prices").await?.records(), 2);
+/// # Ok(()) }
+/// ```
 #[cfg(feature = "sink")]
 pub struct ValueSink<T> {
     sink: RecordSink<Coded>,

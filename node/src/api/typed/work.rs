@@ -44,6 +44,24 @@ impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
 }
 
 /// A job with its value. It dereferences to the [`Job`], whose `payload` is the value as it is stored.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use netchan::Start;
+///
+/// node.sender("squares").typed::<u32>().open().await?.send(&12).await?;
+///
+/// let worker = node.worker("squares").typed::<u32>().open().await?;
+/// let job = worker.next().await?.ok_or("sealed")?;
+/// let square = job.value * job.value;
+/// job.done_with(&square).await?;
+///
+/// let results = node.receiver("squares.results").from(Start::Earliest).typed::<u32>();
+/// assert_eq!(results.open().await?.recv().await?.ok_or("sealed")?.value, 144);
+/// # Ok(()) }
+/// ```
 #[must_use = "a job that is dropped has failed"]
 pub struct TypedJob<Rt, T> {
     /// What was sent.

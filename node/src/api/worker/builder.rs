@@ -70,6 +70,26 @@ fn parse(target: &str) -> Result<(Option<Remote>, Selection, ChannelName), Error
 }
 
 /// Settings of a worker. Made by [`Node::worker`](crate::Node::worker).
+///
+/// # Examples
+/// The workers of one group share the records, and each group gets all of them.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// use std::time::Duration;
+///
+/// node.sender("orders").open().await?.send("one coffee").await?;
+///
+/// for group in ["kitchen", "billing"] {
+///     let builder = node.worker("orders").group(group);
+///     let worker = builder.attempts(3).lease(Duration::from_secs(120)).open().await?;
+///     let job = worker.next().await?.ok_or("sealed")?;
+///     assert_eq!(job.payload, "one coffee");
+///     job.done().await?;
+/// }
+/// # Ok(()) }
+/// ```
 #[must_use = "nothing happens before open()"]
 pub struct WorkerBuilder<Rt: Runtime>(Source<Rt, WorkerChoices>, Nodes);
 

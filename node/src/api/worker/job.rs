@@ -26,6 +26,22 @@ use crate::typed::not_encrypted;
 /// Each answer is sent at once, and its result says whether it has taken effect: an answer that comes after the
 /// [lease](super::WorkerBuilder::lease) or over a lost connection does not
 /// ([`ErrorKind::JobLost`]), since the job belongs to another worker then.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// node.sender("mails").open().await?.send("a reminder").await?;
+/// let worker = node.worker("mails").open().await?;
+///
+/// let job = worker.next().await?.ok_or("sealed")?;
+/// job.failed("the mail server is down").await?;
+///
+/// let again = worker.next().await?.ok_or("sealed")?;
+/// assert_eq!(again.attempt(), 2);
+/// again.done().await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a job that is dropped has failed"]
 pub struct Job<Rt> {
     job: TakenJob,

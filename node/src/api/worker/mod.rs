@@ -32,6 +32,23 @@ use crate::event::{Event, Events};
 ///
 /// One worker can have many logs, which take turns: the partitions of a channel, the channels that match a pattern, and
 /// those of [all](WorkerBuilder::all) members of a cluster.
+///
+/// # Examples
+/// [`run`](Self::run) answers each job with the result of a function, here for up to four jobs at a time. [`Job`] shows how to answer by hand.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// # node.sender("orders").open().await?.append(["one coffee", "two teas"]).await?;
+/// # node.seal("orders").await?;
+/// let worker = node.worker("orders").open().await?;
+/// let working = worker.run(4, |job| async move {
+///     println!("making {:?}", job.payload);
+///     Ok::<_, netchan::Error>(()) // After an error, the job would be tried again.
+/// });
+/// working.await?; // It returns when the channel is sealed and all jobs are done.
+/// # Ok(()) }
+/// ```
 #[must_use = "dropped, it gets no jobs"]
 pub struct Worker<Rt: Runtime> {
     intake: Arc<Intake>,
@@ -131,6 +148,20 @@ impl<Rt: Runtime> Drop for Worker<Rt> {
 }
 
 /// Stops a worker from another task or thread. Made by [`Worker::stopper`].
+///
+/// # Examples
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let node = netchan::Node::builder().in_memory().start().await?;
+/// # node.sender("orders").open().await?;
+/// let worker = node.worker("orders").open().await?;
+/// let stopper = worker.stopper();
+/// let working = tokio::spawn(worker.run(4, |_job| async { Ok::<_, netchan::Error>(()) }));
+///
+/// stopper.stop();
+/// working.await??;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Stopper(Weak<Intake>);
