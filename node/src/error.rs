@@ -12,7 +12,7 @@ use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::cursor::InvalidCursorName;
 use netchan_proto::types::InvalidName;
 use netchan_proto::wire::GapReason;
-use netchan_proto::{Content, Epoch, ErrorCode, FilterError, Offset, Partitions};
+use netchan_proto::{Epoch, ErrorCode, FilterError, Offset, Partitions};
 use netchan_store::bucket::BucketError;
 use netchan_store::{AppendError, CursorError, LogError, StoreError};
 
@@ -234,8 +234,6 @@ struct Failure {
     retryable: bool,
     /// See [`Error::is_about_holder`].
     is_about_holder: bool,
-    /// See [`Error::content`].
-    content: Option<Content>,
     source: Source,
     facts: Facts,
 }
@@ -264,7 +262,6 @@ impl Error {
             what: what.into(),
             retryable: kind.is_retryable(),
             is_about_holder: false,
-            content: None,
             source: Source::default(),
             facts: Facts::default(),
         }))
@@ -282,18 +279,6 @@ impl Error {
     pub(crate) fn of_holder(mut self) -> Error {
         self.0.is_about_holder = true;
         self
-    }
-
-    pub(crate) fn with_content(mut self, content: Option<Content>) -> Error {
-        self.0.content = content;
-        self
-    }
-
-    /// The content that the channel has, if this is a receiver's [`ErrorKind::Content`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn content(&self) -> Option<&Content> {
-        self.0.content.as_ref()
     }
 
     /// The error has ended a sender or a receiver, whose methods return it from now on.

@@ -545,7 +545,7 @@ pub(crate) fn content_error(actual: Option<&Content>, wanted: &Content) -> Error
         Some(actual) => format!("the channel's payloads are {actual}, not {wanted}"),
         None => format!("the channel has records but no declared content; expected {wanted}"),
     };
-    Error::new(ErrorKind::Content, what).with_content(actual.cloned())
+    Error::new(ErrorKind::Content, what)
 }
 
 fn no_store() -> Error {
