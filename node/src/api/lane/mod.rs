@@ -125,7 +125,7 @@ impl Lane {
                 // A new copy opens its source by name, and that may be another log by now, with a producer of its own.
                 let Some(after) = receiver.position().filter(|after| after.log == self.log) else {
                     let error = Error::new(ErrorKind::OtherLog, "it was deleted and created again");
-                    return Ok(Stop::Failed(error.about(receiver.name())));
+                    return Ok(Stop::Failed(error.of(receiver.name())));
                 };
                 // A batch has one epoch, so one look at the position serves all its records.
                 for record in &records {

@@ -62,7 +62,7 @@ impl<Rt: Runtime> Push<Rt> {
         };
         if is_there && self.pattern.as_str().starts_with(&self.prefix) {
             let text = "these channels are below the prefix of their copies; choose another prefix";
-            return Err(Error::new(ErrorKind::Config, text).about(&self.pattern));
+            return Err(Error::new(ErrorKind::Config, text).of(&self.pattern));
         }
         Ok(is_there)
     }
@@ -115,7 +115,7 @@ impl<Rt: Runtime> Push<Rt> {
     }
 
     async fn resume(&self, log: &LogInfo, sender: &Sender) -> Result<Lane, Error> {
-        let other_records = |text: String| Error::new(ErrorKind::Exists, text).about(sender.name());
+        let other_records = |text: String| Error::new(ErrorKind::Exists, text).of(sender.name());
         let lane = Lane::resume(sender.clone(), log.id, other_records).await?;
         if lane.position().is_none() && !self.options.appends && has_records(sender).await? {
             return Err(other_records(
@@ -147,6 +147,5 @@ fn is_deleted(error: &Error) -> bool {
 }
 
 fn deleted(log: &LogInfo) -> Error {
-    Error::new(ErrorKind::Deleted, "it was deleted, with any records that were not pushed yet")
-        .about(&log.name)
+    Error::new(ErrorKind::Deleted, "it was deleted, with any records that were not pushed yet").of(&log.name)
 }

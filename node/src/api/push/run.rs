@@ -95,7 +95,7 @@ impl<Rt: Runtime> Copies<Rt> {
                 let text = format!(
                     "only {MAX_FOLLOWED} channels are pushed at a time; the others wait until some are sealed or deleted"
                 );
-                push.report(Error::new(ErrorKind::Full, text).about(&push.pattern));
+                push.report(Error::new(ErrorKind::Full, text).of(&push.pattern));
             }
             self.listing = Some(Box::pin(async move {
                 push.runtime.pause(INTERVAL).await;

@@ -606,7 +606,7 @@ impl State {
         }
         self.lost_untold = 0;
         // Only a channel whose durability is not `sync` loses them.
-        Some(Error::new(ErrorKind::Poisoned, "the node has lost records in a power failure").about(name))
+        Some(Error::new(ErrorKind::Poisoned, "the node has lost records in a power failure").of(name))
     }
 
     fn waiting_for(&mut self, level: AckLevel) -> &mut Waiters {
