@@ -126,6 +126,9 @@ fn a_port_that_was_only_free_goes_to_the_standby_if_that_wants_it() {
         let standby = take_over(if is_wanted { listening() } else { shared(dir.path()) });
         assert_eq!(standby.local_addr().is_some(), is_wanted);
         wait_until(|| node.status(&address).is_ok());
+        standby.shutdown(DEADLINE).unwrap();
+        let _next = take_over(shared(dir.path()).token("a token that is long enough"));
+        wait_until(|| std::net::TcpStream::connect(&address).is_err());
     }
 }
 

@@ -22,6 +22,8 @@ impl Chooser for AllRecords {}
 /// It goes on after a loss, and after the failure of one channel among several: these are events. It commits the selection's cursor
 /// once a second and at the end. Beside a position file, that cursor is a [trailing](Selection::trailing_cursor) one.
 ///
+/// There is no position before a run has reached the node. So with the default start, the records that were sent until then are left out.
+///
 /// # Errors
 /// The output or the position cannot be written, the source has failed as a whole, or the cursor cannot be committed.
 ///

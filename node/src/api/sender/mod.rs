@@ -312,7 +312,7 @@ impl Sender {
     #[must_use]
     pub fn is_closed(&self) -> bool {
         match self.destination() {
-            Destination::Local { log, .. } => waiting::has_ended(log),
+            Destination::Local { log, .. } => waiting::has_ended(log) && self.moved().is_none(),
             Destination::Remote(publisher) => publisher.queue().is_refusing(),
         }
     }

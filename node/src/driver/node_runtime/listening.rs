@@ -9,7 +9,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use netchan_proto::wire::Request;
 use netchan_proto::{LogOptions, Settings};
@@ -286,22 +286,43 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return false;
         }
         // Without the directory it tries only once. A holder that has taken the port must find it free after a restart.
-        let may_listen = self.spare_port.take_lent() || self.keeps_directory();
-        may_listen && Rt::listen(&[address]).map(|(listener, _)| self.accept((listener, false))).is_ok()
+        let is_lent = self.spare_port.take_lent();
+        let Some(Ok((listener, _))) = (is_lent || self.keeps_directory()).then(|| Rt::listen(&[address]))
+        else {
+            return false;
+        };
+        let since = self.holder_since();
+        self.accept((listener, false));
+        if !self.keeps_directory() && self.tokens.get().0.is_empty() {
+            // The next holder may have a token, and could not ask this node to close a port that needs none.
+            self.spawn_until_shutdown(retry(Arc::downgrade(self), move |runtime| {
+                let has_changed = runtime.holder_since() != since;
+                if has_changed && !runtime.keeps_directory() {
+                    runtime.spare_port.free(ANY_PORT);
+                }
+                has_changed
+            }));
+        }
+        true
+    }
+
+    /// The time at which the holder has bound the socket of the data directory. Blocks.
+    fn holder_since(&self) -> Option<SystemTime> {
+        location::socket_path(self.data_dir().ok()?).metadata().ok()?.modified().ok()
     }
 }
 
-/// Calls `listen` from time to time until it returns true. It may block, and `finding` is locked for it.
+/// Calls `act` from time to time until it returns true. It may block, and `finding` is locked for it.
 async fn retry<Rt: Runtime>(
     runtime: Weak<NodeRuntime<Rt>>,
-    listen: impl FnOnce(&Arc<NodeRuntime<Rt>>) -> bool + Clone + Send + 'static,
+    act: impl FnOnce(&Arc<NodeRuntime<Rt>>) -> bool + Clone + Send + 'static,
 ) {
     while let Some(timer) = runtime.upgrade().map(|runtime| runtime.runtime.timer()) {
         pause(timer, PORT_RETRY_INTERVAL).await;
-        let (Some(runtime), listen) = (runtime.upgrade(), listen.clone()) else { return };
+        let (Some(runtime), act) = (runtime.upgrade(), act.clone()) else { return };
         let attempt = move || {
             let _turn = lock(&runtime.finding);
-            runtime.stage() != Stage::Running || listen(&runtime)
+            runtime.stage() != Stage::Running || act(&runtime)
         };
         if Rt::spawn_blocking(attempt).await.unwrap_or(true) {
             return;
