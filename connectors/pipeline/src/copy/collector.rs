@@ -173,7 +173,7 @@ impl<'a> Collector<'a> {
                 // The gap may be before what was copied.
                 Err(_) if self.add_lanes(&source, own).await? => return Ok(false),
                 Err(error) => {
-                    let is_loss = matches!(error.kind(), ErrorKind::Gap { .. } | ErrorKind::Truncated { .. });
+                    let is_loss = error.kind().is_loss();
                     (self.on_event)(if is_loss { Event::Missing(error) } else { Event::Failed(error) });
                     continue;
                 }
