@@ -467,3 +467,15 @@ fn a_journal_of_a_later_release_is_refused_and_kept() {
     assert!(said.contains("format journal2"), "{said}");
     assert_eq!(fs::read_to_string(journal).unwrap(), r#"{"journal2":{}}"#);
 }
+
+#[test]
+fn a_sender_that_has_the_data_directory_and_no_open_log_says_why_its_channel_has_ended() {
+    for (command, why) in [("rm x --yes", "The next run creates it again"), ("seal x", "x is sealed")] {
+        let dir = TestDir::new();
+        let mut sender = dir.spawn("send x --follow later.log -v");
+        sender.wait_for_line("sending to x");
+        dir.run(command).success();
+        let said = sender.wait().code(1).stderr;
+        assert!(said.contains(why), "{said}");
+    }
+}

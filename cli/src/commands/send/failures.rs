@@ -136,7 +136,11 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     loop {
         sleep(CLOSED_CHECK_INTERVAL).await;
         if let Some(sender) = senders.now().iter().find(|sender| sender.is_closed()) {
-            let error = sender.close().await.err();
+            let error = match sender.publisher() {
+                Some(_) => sender.close().await.err(),
+                // Closing a sender of this node's own log does not say why that has ended, but a refused record does.
+                None => sender.try_send("").err().filter(|error| error.kind() != ErrorKind::Sealed),
+            };
             return error.map_or_else(
                 || anyhow!("{} is sealed, and takes no more records; {SEALED}", sender.name()),
                 with_advice,
