@@ -465,6 +465,7 @@ fn written_records_are_sent_again_to_a_node_that_has_forgotten_only_others() {
     wire.run(&mut core, &mut peer);
     peer.disconnect();
     peer.lose_power();
+    peer.producers.clear();
     wire.run(&mut core, &mut peer);
     assert_eq!(peer.published(), numbers(0..5));
 }
