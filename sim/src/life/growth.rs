@@ -9,10 +9,10 @@ use std::time::Duration;
 use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{Commit, Store, StoreOptions};
 
-use super::Life;
 use super::faults::Fault;
 use super::ledger::Cause;
 use super::plan::{DEVICE, HUB, Program};
+use super::{Life, SECOND};
 use crate::runtime::{lock, note, sleep};
 
 /// The first run is long enough to fill the shrunk tables, and to begin retention.
@@ -43,7 +43,7 @@ impl Life {
         sleep(time).await;
         let span = self.ledger().begin_span(Cause::Fault(Fault::Kill, HUB));
         let mut sizes = BTreeMap::new();
-        // Either program of the hub may hold its directory, so they count together.
+        // The programs of a machine count together.
         for (program, process) in std::mem::take(&mut *lock(&self.running)) {
             let freed = -allocation_counter::measure(|| process.kill()).bytes_current;
             let what = format!("the bytes in the memory of {:?}", program.machine());
@@ -61,7 +61,11 @@ impl Life {
             let store = Store::open(Arc::new(disk), options).expect("a store opens after a kill");
             add("keys in the state log", store.state().scan(b"").len() as u64, 40);
         }
-        Program::ALL.into_iter().for_each(|program| self.start(program));
+        // Both runs need the same holder, since a server that passes connections on has buffers for each.
+        let holder = if self.plan.has_standby { Program::Server } else { Program::Neighbour };
+        self.start(holder);
+        sleep(SECOND).await;
+        Program::ALL.into_iter().filter(|program| *program != holder).for_each(|program| self.start(program));
         self.ledger().end_span(span);
         sizes
     }
