@@ -24,7 +24,9 @@ COMMANDS = {
 
 def netchan(program: Path, folder: Path, words: str) -> bytes:
     settings = {"NETCHAN_DATA_DIR": "data", "NETCHAN_LISTEN": "none", "NETCHAN_CONFIG": "none"}
-    return subprocess.check_output([program, "--quiet", *words.split()], cwd=folder, env=os.environ | settings)
+    return subprocess.check_output(
+        [program, "--quiet", *words.split()], cwd=folder, env=os.environ | settings
+    )
 
 
 def run_all(program: Path, folder: Path, ids: range) -> dict[str, float]:
