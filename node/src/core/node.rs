@@ -352,7 +352,7 @@ impl NodeCore {
         &self.0.connections
     }
 
-    /// Gives no more jobs to the workers that have come through its port.
+    /// Gives no more jobs to the workers that have come through a port.
     pub(crate) fn dismiss_workers(&self) {
         self.0.dismisses_workers.store(true, Ordering::Release);
         self.wake_connections();

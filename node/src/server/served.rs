@@ -191,9 +191,14 @@ impl Served {
             && self.readers.send_newest(&mut self.shared).is_some()
     }
 
+    /// Returns true if the peer has come through a port. That of another program may close soon after this one stops.
+    fn is_remote(&self) -> bool {
+        !self.is_trusted || self.is_relayed
+    }
+
     /// Has its workers finish their jobs if their port is about to close (NC-WRK-091).
     fn check_dismissal(&mut self) {
-        let is_due = self.relay_drain.is_some() || (!self.is_trusted && self.shared.node.dismisses_workers());
+        let is_due = self.relay_drain.is_some() || (self.is_remote() && self.shared.node.dismisses_workers());
         if is_due && !std::mem::replace(&mut self.shared.is_dismissed, true) {
             self.job_streams.wake();
         }
@@ -327,6 +332,7 @@ impl Served {
         if let Some((stream, error)) = self.refusal_of(&event) {
             return self.shared.refuse(stream, error);
         }
+        let is_remote = self.is_remote();
         self.uses_store = self.uses_store || needs_store(&event);
         let shared = &mut self.shared;
         let (readers, publishers) = (&mut self.readers, &mut self.publishers);
@@ -361,7 +367,7 @@ impl Served {
             }
             Event::GoAway(go_away) if self.is_relayed => return self.relay_drain = Some(go_away.drain),
             Event::WorkRequest(id, work) => {
-                self.remote_worker = (!self.is_trusted).then(|| shared.node.remote_workers().add());
+                self.remote_worker = is_remote.then(|| shared.node.remote_workers().add());
                 return self.job_streams.push(JobStream::Work(WorkStream::new(id, work, shared)));
             }
             Event::CallRequest(id, call) => {

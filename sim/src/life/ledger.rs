@@ -189,8 +189,13 @@ impl Ledger {
     }
 
     /// Forgets the records that were rolled back. Those whose source still has them must arrive again.
-    pub(super) fn discard(&mut self, flow: Flow, from: Offset) {
-        self.arrivals.retain(|(of, _), arrival| *of != flow || arrival.offset < from);
+    pub(super) fn discard(&mut self, flow: Flow, error: &Error) {
+        let (ErrorKind::Truncated { end, .. }, Some(channel)) = (error.kind(), error.channel()) else {
+            return;
+        };
+        let is_in_channel =
+            |id: usize| flow == Flow::Derived || channel.as_str().ends_with(&self.sent[id].channel);
+        self.arrivals.retain(|(of, id), arrival| *of != flow || arrival.offset < end || !is_in_channel(*id));
     }
 
     /// Takes the errors that report a loss, and returns the others.
@@ -275,6 +280,7 @@ impl Ledger {
             (
                 ErrorKind::Superseded
                 | ErrorKind::BeyondEnd
+                | ErrorKind::NoCursor
                 | ErrorKind::OtherLog
                 | ErrorKind::Poisoned
                 | ErrorKind::Deleted,

@@ -141,9 +141,7 @@ impl Run {
             match receiver.recv().await {
                 Ok(record) => self.life.ledger().arrived(flow, &record.ok_or_else(ended)?),
                 Err(error) => {
-                    if let ErrorKind::Truncated { end, .. } = error.kind() {
-                        self.life.ledger().discard(flow, end);
-                    }
+                    self.life.ledger().discard(flow, &error);
                     self.life.ledger().told(flow, error)?;
                 }
             }
@@ -161,7 +159,10 @@ impl Run {
         loop {
             match receiver.recv().await {
                 Ok(received) => self.life.ledger().arrived(flow, &received.ok_or_else(ended)?.record),
-                Err(error) => self.life.ledger().told(flow, error)?,
+                Err(error) => {
+                    self.life.ledger().discard(flow, &error);
+                    self.life.ledger().told(flow, error)?;
+                }
             }
             if random(|rng| rng.percent(20)) {
                 receiver.commit_received().await?;
