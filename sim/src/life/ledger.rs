@@ -269,6 +269,10 @@ impl Ledger {
             (_, Some(Role::Push)) => false,
             // A named producer is told to start again once its node has lost records.
             (ErrorKind::Config, Some(Role::Stage)) => after(Fault::Restore),
+            // A sender without a name is remembered only for a while once a fault has cut it off (docs/limits.md).
+            (ErrorKind::Forgotten, Some(role)) if role != Role::Stage => {
+                self.affected(now(), Cause::is_rough)
+            }
             (ErrorKind::DiskFull, _) => after(Fault::FullDisk),
             // Requests are not repeated, and a push reports outages.
             (ErrorKind::Unreachable | ErrorKind::Busy, Some(Role::Rooms) | None) => {
