@@ -48,3 +48,11 @@ fn a_seed_repeats_step_for_step() {
     assert_eq!(first.len(), 10);
     assert_eq!(hashes(), first);
 }
+
+/// A holder and its relay stop together (2317), and a restore undoes the move of a pattern's cursor (4273).
+#[test]
+fn seeds_that_have_found_faults_pass() {
+    for seed in [2317, 4273] {
+        assert_eq!(run(seed, false).violation, None, "replay with --life --seed {seed} --trace");
+    }
+}

@@ -207,7 +207,7 @@ impl ChannelSubscription {
             return Ok(());
         }
         if cursor.set_request == Some(id) {
-            (cursor.set_request, cursor.log) = (None, None);
+            (cursor.set_request, cursor.is_set) = (None, true);
             self.send_take(reconnect);
             return self.expect_request();
         }
@@ -217,6 +217,7 @@ impl ChannelSubscription {
         cursor.take_request = None;
         if let (Some(log), Some(position)) = (cursor.log, info.position.only())
             && position.log != log
+            && !cursor.is_set
         {
             if let Some(events) = cursor.report_deletion.take() {
                 events.push(Event::Recreated { channel: self.name().clone() });

@@ -33,6 +33,8 @@ pub(super) struct CursorState {
     pub(super) log: Option<LogId>,
     /// The request that moves it there.
     pub(super) set_request: Option<StreamId>,
+    /// It was moved on this connection. On the next one, a restored node may have it in the other log again.
+    pub(super) is_set: bool,
     /// Where to report that the other log is gone, unless the user knows it.
     pub(super) report_deletion: Option<Events>,
     /// Where it is, as far as this receiver knows.
@@ -58,6 +60,7 @@ impl CursorState {
             take_request: None,
             log: None,
             set_request: None,
+            is_set: false,
             report_deletion: None,
             position: None,
             commit: None,
@@ -75,6 +78,7 @@ impl CursorState {
     /// The connection is gone, and its streams with it.
     pub(super) fn forget_requests(&mut self) {
         (self.take_request, self.set_request, self.commit_request) = (None, None, None);
+        self.is_set = false;
     }
 
     /// Fails the commit that has no outcome yet.
