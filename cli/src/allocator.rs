@@ -23,3 +23,16 @@ pub(crate) fn return_large_blocks() {
         libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE);
     }
 }
+
+/// Has the heap keep some free memory. Must be called before other threads start.
+///
+/// With a fixed size of large blocks, glibc shrinks the heap whenever 128 KiB are free. In a load that happens thousands of times a
+/// second, which takes up to a third of the time in `benches/commands.py`.
+pub(crate) fn keep_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[allow(unsafe_code, reason = "there is no safe call for it; the need for it was measured, see above")]
+    // SAFETY: mallopt takes two numbers and no pointer; no other thread allocates yet.
+    unsafe {
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 8 << 20);
+    }
+}

@@ -62,6 +62,9 @@ fn main() -> ExitCode {
         Err(error) => hints::with_kcat_tip(error, &words).exit(),
     };
     let cli = &settled.cli;
+    if matches!(cli.command, Command::Load(_)) {
+        allocator::keep_free_memory();
+    }
     status::color(cli.color);
     settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
