@@ -102,7 +102,7 @@ pub struct InvalidLine {
     pub file: PathBuf,
     /// The number of the line or row, from 1.
     pub line: u64,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub why: String,
 }
 

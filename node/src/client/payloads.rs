@@ -1,4 +1,4 @@
-//! What a receiver has learned about the codec of its logs. A copy passes that on to its destination (NC-VAL-024).
+//! The codec of a receiver's logs, as far as it is known. A copy passes that on to its destination (NC-VAL-024).
 
 use netchan_proto::wire::Opened;
 use netchan_proto::{Content, Offset};

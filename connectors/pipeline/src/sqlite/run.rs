@@ -97,7 +97,7 @@ struct Load<'a, F> {
     on_event: F,
 }
 
-/// What one receiver has brought so far.
+/// The state of one receiver, as its records and events have shown it.
 #[derive(Default)]
 struct Seen {
     is_connected: bool,

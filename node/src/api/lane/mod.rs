@@ -27,7 +27,7 @@ use crate::event::Event;
 /// The next records of a source, or none at its end.
 pub type Records = Result<Option<RecordBatch>, Error>;
 
-/// What a source has delivered.
+/// An event or a batch from the source.
 #[derive(Debug)]
 pub enum Arrival {
     /// An event of its connection.

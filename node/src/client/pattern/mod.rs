@@ -136,7 +136,7 @@ pub struct PatternCore {
     phase: Phase,
     is_settled: bool,
     share: Option<Share>,
-    /// What the payloads of all channels that were opened have in common.
+    /// The common codec of all channels that were opened.
     pub(crate) payloads: Payloads,
 }
 
