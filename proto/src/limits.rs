@@ -90,8 +90,10 @@ pub const MAX_CURSOR_POSITIONS: usize = 64;
 pub const MAX_CURSORS: usize = 24;
 /// Cursors of one channel.
 pub const MAX_CHANNEL_CURSORS: usize = 1024;
-/// Cursors of a node.
-pub const MAX_NODE_CURSORS: usize = 16 << 10;
+/// Cursors of all existing channels of a node, by default.
+pub const MAX_NODE_CURSORS: usize = 1 << 20;
+/// Cursors of a node whose channels do not exist. It is also the number of cursors that earlier releases list.
+pub const MAX_ORPHANS: usize = 16 << 10;
 /// Settings in one CREATE, CHANGE or DESCRIPTION.
 pub const MAX_SETTINGS: usize = 64;
 /// Tokens of a node, each with its own permissions.

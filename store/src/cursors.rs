@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use netchan_proto::limits::MAX_CHANNEL_CURSORS;
 use netchan_proto::wire::{CursorInfo, CursorKey};
-use netchan_proto::{ChannelName, LogId, Offset, Position, Positions, Start, Timestamp};
+use netchan_proto::{ChannelName, CursorName, LogId, Offset, Position, Positions, Start, Timestamp};
 
 use crate::cursor_entry::{PREFIX, StoredCursor, decode, encode, key_of, parse_key, prefix_of};
 use crate::log::Log;
 use crate::state_log::{Change, StateLog, Values};
-use crate::table_sizes::table_sizes;
 use crate::{LogError, StoreError};
 
 mod groups;
@@ -87,16 +86,32 @@ impl Cursors {
         limit: usize,
     ) -> Vec<CursorInfo> {
         let prefix = channel.map_or_else(|| PREFIX.to_vec(), prefix_of);
-        let mut after = after.map(key_of).unwrap_or_default();
-        let mut cursors = Vec::new();
-        // A page may have fewer: values that cannot be decoded are left out.
-        while cursors.len() < limit {
-            let page = self.state.page(&prefix, &after, limit - cursors.len());
-            let Some((last, _)) = page.last() else { break };
-            after = last.to_vec();
-            cursors.extend(page.iter().filter_map(|(key, value)| Some(decode(parse_key(key)?, value)?.info)));
-        }
-        cursors
+        let after = after.map(key_of);
+        self.state.read(|values| {
+            let entries = values.scan_after(&prefix, after.as_deref());
+            entries
+                .filter_map(|(key, value)| Some(decode(parse_key(key)?, value)?.info))
+                .take(limit)
+                .collect()
+        })
+    }
+
+    /// Sets how many cursors the existing channels may have together, until the store is closed. The default is
+    /// [`MAX_NODE_CURSORS`](netchan_proto::limits::MAX_NODE_CURSORS). A lower limit deletes none.
+    pub fn set_limit(&self, limit: usize) {
+        self.state.set_cursor_limit(limit);
+    }
+
+    /// The start of a new cursor in `log` whose receiver asks for `start`.
+    ///
+    /// A receiver learns from its other cursors that it has run before. If it may have failed to find them, a channel that was created
+    /// since is read from offset 0, so that none of its records is skipped.
+    #[must_use]
+    pub fn start_of_new(&self, log: &Log, name: &CursorName, start: Start) -> Start {
+        // A receiver that has waited for its node sends `Ago` in place of `Latest`.
+        let is_relative = matches!(start, Start::Earliest | Start::Latest | Start::Last(_) | Start::Ago(_));
+        let first_use = self.state.read(|values| values.hidden_first_use(name));
+        if is_relative && first_use.is_some_and(|first| first <= log.0.created) { Start::ZERO } else { start }
     }
 
     /// Resolves `start` in `log` to a position for a cursor. It may be before the log's first record; then the receiver is told a gap.
@@ -245,7 +260,8 @@ impl Cursors {
         self.state.change(|values| match find(values, key) {
             Some(cursor) => {
                 self.deleted_up_to.fetch_max(cursor.info.generation, Ordering::Relaxed);
-                Ok(((), vec![(key_of(key), None)]))
+                let changes = [(key_of(key), None)].into_iter().chain(values.forget_first_use(&key.cursor));
+                Ok(((), changes.collect()))
             }
             None => Err(CursorError::NoCursor(key.clone())),
         })
@@ -283,14 +299,11 @@ fn new_cursor(
     position: &Positions,
     now: Timestamp,
 ) -> Result<StoredCursor, CursorError> {
-    let limits = [
-        ("the channel", prefix_of(&key.channel), MAX_CHANNEL_CURSORS),
-        ("the node", PREFIX.to_vec(), table_sizes().node_cursors),
-    ];
-    for (what, prefix, limit) in limits {
-        if values.count(&prefix) >= limit {
-            return Err(CursorError::TooMany { what, limit });
-        }
+    if values.count(&prefix_of(&key.channel)) >= MAX_CHANNEL_CURSORS {
+        return Err(CursorError::TooMany { what: "the channel", limit: MAX_CHANNEL_CURSORS });
+    }
+    if !values.cursor_index().has_room_in(&key.channel) {
+        return Err(CursorError::TooMany { what: "the node", limit: values.cursor_index().limit });
     }
     let position = position.clone();
     let info = CursorInfo { key: key.clone(), generation: 0, taken: 0, created: now, moved: now, position };

@@ -4,17 +4,21 @@
 //! removed, followed by the value. The last record of a key counts. The log is compacted by beginning a new segment with all current
 //! values and removing the older segments.
 
+mod cursor_index;
 mod marks;
 mod notes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netchan_proto::batch::{Batch, BatchError, BatchHeader, HEADER_LEN};
-use netchan_proto::{Offset, RecordRef};
+use netchan_proto::{ChannelName, Offset, RecordRef};
 
+use self::cursor_index::CursorIndex;
+use crate::cursor_entry::prefix_of;
 use crate::error::{log_unusable, store_error};
 use crate::log::{CloseNote, Env, Log};
 use crate::meta::Meta;
@@ -30,6 +34,8 @@ const SET: u8 = 1;
 const CHUNK: usize = 1 << 20;
 /// The log is compacted once this many times the size of the current values was written.
 const COMPACT_FACTOR: usize = 4;
+/// Keys that a compaction copies at a time. Changes wait meanwhile.
+const COMPACT_SLICE: usize = 4096;
 
 /// Begins the key of all that is kept for producers. The id of their log follows.
 pub(crate) const NOTE: &[u8] = b"note/";
@@ -51,8 +57,20 @@ impl Values<'_> {
     }
 
     fn scan<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> {
-        let range = self.0.values.range(Bytes::copy_from_slice(prefix)..);
-        range.take_while(move |(key, _)| key.starts_with(prefix))
+        self.scan_after(prefix, None)
+    }
+
+    /// The keys that begin with `prefix` and come after `after`, in order, with their values.
+    pub(crate) fn scan_after<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> {
+        let from = after.filter(|after| *after >= prefix).map_or(Bound::Included(prefix), Bound::Excluded);
+        self.0
+            .values
+            .range::<[u8], _>((from, Bound::Unbounded))
+            .take_while(move |(key, _)| key.starts_with(prefix))
     }
 }
 
@@ -71,6 +89,8 @@ struct Table {
     live: usize,
     /// Bytes written since the last compaction.
     written: usize,
+    is_compacting: bool,
+    cursors: CursorIndex,
 }
 
 impl fmt::Debug for StateLog {
@@ -96,15 +116,24 @@ impl Table {
         };
         if let Some(old) = old {
             self.live = self.live.saturating_sub(key.len() + old.len());
+            self.cursors.remove(key, &old);
+        }
+        if let Some(value) = value {
+            self.cursors.add(key, value);
         }
         self.written += key.len() + value.map_or(0, <[u8]>::len) + HEADER_LEN;
     }
 }
 
 impl StateLog {
-    pub(crate) fn open(env: &Arc<Env>, dir: &str, meta: &Meta) -> Result<StateLog, StoreError> {
+    pub(crate) fn open(
+        env: &Arc<Env>,
+        dir: &str,
+        meta: &Meta,
+        channels: HashSet<ChannelName>,
+    ) -> Result<StateLog, StoreError> {
         let log = Log(crate::log::open(env, dir, meta, CloseNote::default())?);
-        let mut table = Table::default();
+        let mut table = Table { cursors: CursorIndex::new(channels), ..Table::default() };
         let mut from = log.first();
         while from < log.visible() {
             let read = match log.read(from, CHUNK) {
@@ -132,9 +161,9 @@ impl StateLog {
                 }
             }
             from = read.next;
+            // Otherwise every replayed change would stay in memory until the end.
+            env.pins.settle(from.min(log.durable()));
         }
-        // Opening the log has synced everything that was read.
-        env.pins.settle(log.durable());
         Ok(StateLog { env: Arc::clone(env), log, table: Arc::new(Mutex::new(table)) })
     }
 
@@ -150,18 +179,30 @@ impl StateLog {
 
     /// The keys that begin with `prefix`, in order, with their values.
     pub fn scan(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
-        let table = locked(&self.table);
-        let range = table.values.range(Bytes::copy_from_slice(prefix)..);
-        let range = range.take_while(|(key, _)| key.starts_with(prefix));
-        range.map(|(key, value)| (key.clone(), value.clone())).collect()
+        self.read(|values| values.scan(prefix).map(|(key, value)| (key.clone(), value.clone())).collect())
     }
 
-    /// At most `limit` keys that begin with `prefix` and come after `after`, in order, with their values.
-    pub(crate) fn page(&self, prefix: &[u8], after: &[u8], limit: usize) -> Vec<(Bytes, Bytes)> {
-        let table = locked(&self.table);
-        let from = Bytes::copy_from_slice(prefix.max(after));
-        let range = table.values.range(from..).take_while(|(key, _)| key.starts_with(prefix));
-        range.filter(|(key, _)| *key > after).take(limit).map(|(k, v)| (k.clone(), v.clone())).collect()
+    /// Looks at the current values. Changes wait meanwhile.
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&Values<'_>) -> T) -> T {
+        look(&Values(&locked(&self.table)))
+    }
+
+    pub(crate) fn set_cursor_limit(&self, limit: usize) {
+        locked(&self.table).cursors.limit = limit;
+    }
+
+    /// Notes that a channel was created or deleted, which decides whether its cursors are orphans.
+    pub(crate) fn set_channel(&self, name: &ChannelName, exists: bool) {
+        let Table { values, cursors, .. } = &mut *locked(&self.table);
+        match exists {
+            true => cursors.channels.insert(name.clone()),
+            false => cursors.channels.remove(name),
+        };
+        let prefix = Bytes::from(prefix_of(name));
+        for (key, value) in values.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix)) {
+            cursors.remove(key, value);
+            cursors.add(key, value);
+        }
     }
 
     /// Sets `key`, which has at most 64 KiB, durably. Concurrent calls share one sync. Blocks on the disk.
@@ -197,8 +238,8 @@ impl StateLog {
             for (key, value) in changes {
                 self.set(&mut table, key, value)?;
             }
-            self.compact_if_due(&mut table)?;
         }
+        self.compact_if_due()?;
         self.sync()
     }
 
@@ -211,12 +252,16 @@ impl StateLog {
         let decided = {
             let mut table = locked(&self.table);
             let (decided, changes) = decide(&Values(&table))?;
-            for (key, value) in &changes {
-                self.set(&mut table, key, value.as_deref())?;
+            let mut next = Some(changes);
+            while let Some(changes) = next {
+                for (key, value) in &changes {
+                    self.set(&mut table, key, value.as_deref())?;
+                }
+                next = Values(&table).next_excess();
             }
-            self.compact_if_due(&mut table)?;
             decided
         };
+        self.compact_if_due()?;
         self.sync()?;
         Ok(decided)
     }
@@ -253,24 +298,50 @@ impl StateLog {
         Ok(())
     }
 
-    fn compact_if_due(&self, table: &mut Table) -> Result<(), StoreError> {
-        let is_due = table.written > table_sizes().state_log && table.written > table.live * COMPACT_FACTOR;
-        if is_due { self.compact(table) } else { Ok(()) }
+    fn compact_if_due(&self) -> Result<(), StoreError> {
+        let mut table = locked(&self.table);
+        let (keys, bytes, before) = (table.values.len(), table.live, table.written);
+        if table.is_compacting || before <= table_sizes().state_log.max(bytes * COMPACT_FACTOR) {
+            return Ok(());
+        }
+        table.is_compacting = true;
+        drop(table);
+        let compacted = self.compact();
+        let mut table = locked(&self.table);
+        table.is_compacting = false;
+        compacted?;
+        tracing::debug!(keys, bytes, before, "compacted the state log");
+        table.written -= before - bytes;
+        Ok(())
     }
 
-    /// Begins a new segment with all current values, and removes the older ones once it is durable.
-    fn compact(&self, table: &mut Table) -> Result<(), StoreError> {
+    /// Begins a new segment with all current values, and removes the older ones once it is durable. A key that changes meanwhile gets
+    /// into that segment by the change.
+    fn compact(&self) -> Result<(), StoreError> {
         self.sync_log()?;
         let from = self.log.0.roll();
-        for (key, value) in &table.values {
-            self.append(key, Some(value))?;
+        let mut last = None;
+        while let Some(key) = self.copy_slice(last.as_deref())? {
+            last = Some(key);
+            // This gives the waiting changes their turn.
+            self.sync_log()?;
         }
+        // A key that was removed before its slice is in no new segment, so that removal must be durable.
         self.sync_log()?;
         self.log.0.remove_before(from);
-        let (keys, bytes, before) = (table.values.len(), table.live, table.written);
-        tracing::debug!(keys, bytes, before, "compacted the state log");
-        table.written = table.live;
         Ok(())
+    }
+
+    /// Appends the next keys again, and returns the last of them.
+    fn copy_slice(&self, after: Option<&[u8]>) -> Result<Option<Bytes>, StoreError> {
+        self.read(|values| {
+            let mut last = None;
+            for (key, value) in values.scan_after(&[], after).take(COMPACT_SLICE) {
+                self.append(key, Some(value))?;
+                last = Some(key);
+            }
+            Ok(last.cloned())
+        })
     }
 
     pub(crate) fn close(&self) {

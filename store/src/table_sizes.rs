@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use netchan_proto::limits::{MAX_NODE_CURSORS, MAX_PRODUCERS};
+use netchan_proto::limits::{MAX_NODE_CURSORS, MAX_ORPHANS, MAX_PRODUCERS};
 
 /// The most epochs remembered. Positions of older, forgotten epochs are taken to be valid.
 pub(crate) const MAX_EPOCHS: usize = 256;
@@ -12,6 +12,7 @@ pub(crate) struct TableSizes {
     pub(crate) producers: usize,
     pub(crate) epochs: usize,
     pub(crate) node_cursors: usize,
+    pub(crate) orphans: usize,
     /// The bytes that are written to the state log before it may be compacted.
     pub(crate) state_log: usize,
 }
@@ -20,9 +21,11 @@ const REAL: TableSizes = TableSizes {
     producers: MAX_PRODUCERS,
     epochs: MAX_EPOCHS,
     node_cursors: MAX_NODE_CURSORS,
+    orphans: MAX_ORPHANS,
     state_log: 1 << 20,
 };
-const SHRUNK: TableSizes = TableSizes { producers: 32, epochs: 8, node_cursors: 48, state_log: 8 << 10 };
+const SHRUNK: TableSizes =
+    TableSizes { producers: 32, epochs: 8, node_cursors: 48, orphans: 32, state_log: 8 << 10 };
 
 thread_local! {
     static IS_SHRUNK: Cell<bool> = const { Cell::new(false) };

@@ -8,7 +8,7 @@ use super::units::size;
 /// The least memory that a node accepts.
 const MIN_MEMORY: u64 = 1 << 20;
 
-/// The options for [`Limits`].
+/// The options for [`Limits`], and the limit of cursors.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PeerLimits {
     /// Accept at most this many connections at once [default: 4096]
@@ -30,6 +30,9 @@ pub(crate) struct PeerLimits {
     /// Run at most this many disk operations for peers at once [default: 8]
     #[arg(long, value_name = "N", env = "NETCHAN_MAX_DISK_JOBS", value_parser = count, hide_short_help = true)]
     max_disk_jobs: Option<usize>,
+    /// Keep at most this many cursors and groups in all channels [default: 1048576]
+    #[arg(long, value_name = "N", env = "NETCHAN_MAX_CURSORS", value_parser = count, hide_short_help = true)]
+    pub(crate) max_cursors: Option<usize>,
 }
 
 impl PeerLimits {

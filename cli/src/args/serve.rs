@@ -34,6 +34,7 @@ Examples:
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve --max-connections 20000 --max-per-address 100 --max-handshakes 1000
   netchan serve --max-peer-memory 256M --max-disk-jobs 32   # for many busy receivers
+  netchan serve --max-cursors 4000000
   sleep 60 | netchan serve --supervised       # ends with the other program
   netchan serve -v --log info,netchan_store=debug --color never
   netchan recv app --last 10 --via 'ssh build7 netchan serve --stdio'";

@@ -36,6 +36,25 @@ async fn connections_beyond_the_limit_are_turned_away() {
 }
 
 #[test]
+fn doctor_warns_before_the_cursors_are_used_up_and_a_deletion_frees_them() {
+    let dir = TestDir::new();
+    let (_node, _) = serve(&dir, "--max-cursors 5");
+    let take =
+        |channel: &str, number: usize| dir.run(&format!("recv {channel} --no-follow --cursor c{number}"));
+    for (number, verdict) in [None, None, None, Some("warning"), Some("problem")].into_iter().enumerate() {
+        take("app", number).success();
+        let findings = dir.run("doctor --listen none").lines();
+        let finding = findings.iter().find(|line| line.contains("--max-cursors"));
+        assert_eq!(finding.and_then(|line| line.split(' ').next()), verdict, "{findings:?}");
+    }
+    dir.run_with_stdin("send other --listen none", b"record\n").success();
+    let said = take("other", 0).code(1).stderr;
+    assert!(said.contains("limit of 5 cursors"), "{said}");
+    dir.run("rm app --yes").success();
+    take("other", 0).success();
+}
+
+#[test]
 fn unusable_limits_are_refused_by_name() {
     let dir = TestDir::new();
     for (option, value, expected) in [
@@ -43,6 +62,7 @@ fn unusable_limits_are_refused_by_name() {
         ("max-per-address", "-1", "at least 1"),
         ("max-handshakes", "many", "whole number"),
         ("max-disk-jobs", "0", "at least 1"),
+        ("max-cursors", "0", "at least 1"),
         ("max-peer-memory", "1023K", "at least 1M"),
     ] {
         let said = dir.run(&format!("serve --listen none --{option}={value}")).code(2).stderr;

@@ -317,6 +317,13 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Limits the cursors and groups that all existing channels have together, since each takes memory. The default is 1,048,576.
+    /// A further one fails with [`ErrorKind::TooManyCursors`]. Those of deleted channels do not count.
+    pub fn max_cursors(mut self, limit: usize) -> NodeBuilder<Rt> {
+        self.settings.max_cursors = Some(limit);
+        self
+    }
+
     /// Limits and threads of the storage in the data directory.
     pub fn store(mut self, options: StoreOptions) -> NodeBuilder<Rt> {
         self.settings.store = options;

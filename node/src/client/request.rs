@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::task::Waker;
 
 use netchan_proto::conn::{Connection, ConnectionError, Event, Full};
-use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_MEMBERS, MAX_NODE_CURSORS};
+use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_MEMBERS};
 use netchan_proto::wire::{Cursors, List, ListMembers, Readers, Reply, Request, Roles, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogInfo, Side};
 
@@ -33,7 +33,7 @@ pub struct PendingRequest {
     reconnect: Reconnect,
     stream: Option<StreamId>,
     replies: Vec<Reply>,
-    /// Channels, cursors or receivers in `replies`.
+    /// Receivers or members in `replies`.
     items: usize,
     outcome: Option<Result<Vec<Reply>, Error>>,
     retry_until: Instant,
@@ -175,7 +175,7 @@ pub fn listed_channels(pages: Vec<Reply>, names: &Names) -> Vec<LogInfo> {
     channels.filter(|info| matches(&info.name)).collect()
 }
 
-/// The request for the page after `reply`, if there is one. `items` counts what all pages have had. A page that brings nothing
+/// The request for the page after `reply`, if there is one. `items` counts the receivers or members so far. A page that brings nothing
 /// new ends the list, or a faulty node could keep this going for ever.
 pub(crate) fn next_page(request: &Request, reply: &Reply, items: &mut usize) -> Option<Request> {
     match (request, reply) {
@@ -192,17 +192,15 @@ pub(crate) fn next_page(request: &Request, reply: &Reply, items: &mut usize) -> 
             goes_on.then(|| Request::Readers(Readers { after, channel: asked.channel.clone() }))
         }
         (Request::Cursors(asked), Reply::Cursors(page)) => {
-            *items += page.cursors.len();
             let is_new = page.cursors.first().is_some_and(|info| Some(&info.key) > asked.after.as_ref());
             let after = page.cursors.last().map(|info| info.key.clone());
-            let goes_on = page.more && is_new && *items < MAX_NODE_CURSORS;
+            let goes_on = page.more && is_new;
             goes_on.then(|| Request::Cursors(Cursors { channel: asked.channel.clone(), after }))
         }
         (Request::Groups(asked), Reply::Groups(page)) => {
-            *items += page.groups.len();
             let is_new = page.groups.first().is_some_and(|info| Some(&info.key) > asked.after.as_ref());
             let after = page.groups.last().map(|info| info.key.clone());
-            let goes_on = page.more && is_new && *items < MAX_NODE_CURSORS;
+            let goes_on = page.more && is_new;
             goes_on.then(|| Request::Groups(Cursors { channel: asked.channel.clone(), after }))
         }
         (Request::Members(asked), Reply::Members(page)) => {

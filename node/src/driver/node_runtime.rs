@@ -63,6 +63,7 @@ pub(crate) struct Settings {
     pub(crate) must_listen: bool,
     pub(crate) insecure: bool,
     pub(crate) store: StoreOptions,
+    pub(crate) max_cursors: Option<usize>,
     pub(crate) bucket: Option<BucketOptions>,
     /// For TCP connections, in both directions.
     pub(crate) keepalive: Keepalive,
@@ -72,6 +73,14 @@ pub(crate) struct Settings {
     pub(crate) tokens: AcceptedTokens,
     /// Limits. The store is added when this program holds the data directory.
     pub(crate) node: NodeConfig,
+}
+
+impl Settings {
+    fn limit_cursors(&self, store: &Store) {
+        if let Some(limit) = self.max_cursors {
+            store.cursors().set_limit(limit);
+        }
+    }
 }
 
 /// What a shutdown left unfinished at its deadline.
@@ -314,6 +323,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
+        store.iter().for_each(|store| self.settings.limit_cursors(store));
         NodeCore::with(
             Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
             Arc::clone(&self.tokens),

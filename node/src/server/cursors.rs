@@ -16,7 +16,8 @@ pub(super) fn take(store: &Store, take: &CursorTake, now: Timestamp) -> Result<C
         Err(CursorError::NoCursor(_)) if take.make && mine.is_none() => {
             let position = match store.open_existing(&key.channel).map_err(error_frame)? {
                 Some(log) => {
-                    cursors.resolve(&log, &take.start).map_err(|error| cursor_error_frame(error.into()))?
+                    let start = cursors.start_of_new(&log, &key.cursor, take.start);
+                    cursors.resolve(&log, &start).map_err(|error| cursor_error_frame(error.into()))?
                 }
                 None if take.wait => Positions::default(),
                 None => return Err(error_frame(StoreError::NoChannel { name: key.channel.clone() })),

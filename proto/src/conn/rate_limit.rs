@@ -2,7 +2,7 @@
 
 use crate::limits::MAX_CONTROL_RATE;
 use crate::types::Instant;
-use crate::wire::FrameType;
+use crate::wire::{FrameType, Reply};
 
 /// Whether frames of this type count against the limit. CURSOR_COMMIT does not, because receivers commit as
 /// fast as they read.
@@ -45,6 +45,17 @@ impl RateLimit {
     pub(super) fn add_watched(&mut self, count: usize, total: usize) {
         self.rate = self.rate.max(u64::from(MAX_CONTROL_RATE) + RATE_A_CHANNEL * total as u64);
         self.fill(count.min(total) as u64 * RATE_A_CHANNEL * BURST * COST);
+    }
+
+    /// Allows one more frame after a page that announces another. A long list takes more requests than a burst.
+    pub(super) fn allow_next_page(&mut self, reply: &Reply) {
+        let has_more = match reply {
+            Reply::List(page) => page.more,
+            Reply::Cursors(page) => page.more,
+            Reply::Groups(page) => page.more,
+            _ => false,
+        };
+        self.fill(u64::from(has_more) * COST);
     }
 
     fn fill(&mut self, amount: u64) {

@@ -16,6 +16,7 @@ impl Connection {
 
     /// Answers a request. [`stream_error`](Self::stream_error) refuses it.
     pub fn reply(&mut self, id: StreamId, reply: Reply) {
+        self.rate_limit.allow_next_page(&reply);
         self.send_on(id, &Message::Reply(reply));
         self.streams.remove(id);
     }

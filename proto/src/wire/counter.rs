@@ -133,6 +133,9 @@ counters! {
     BYTES_ON_DISK bytes_on_disk = 0x0052, Gauge, Bytes, "Disk space used by the channels.";
     VOLUME_FREE volume_free = 0x0053, Gauge, Bytes, "Free bytes on the volume with the data directory.";
     VOLUME_TOTAL volume_total = 0x0054, Gauge, Bytes, "Size of the volume with the data directory.";
+    CURSORS cursors = 0x0055, Gauge, Count, "Cursors and groups of existing channels.";
+    CURSORS_LIMIT cursors_limit = 0x0056, Gauge, Count, "Limit for the cursors and groups of existing channels.";
+    CURSORS_ORPHANED cursors_orphaned = 0x0057, Gauge, Count, "Cursors and groups whose channel does not exist.";
     MEMORY_HELD memory_held = 0x0058, Gauge, Bytes, "Memory used for peers: data read for them and data waiting to be sent.";
     MEMORY_HELD_LIMIT memory_held_limit = 0x0059, Gauge, Bytes, "Limit for the memory used for peers.";
     MEMORY_TAILS memory_tails = 0x005A, Gauge, Bytes, "Memory used to cache the newest batches of logs.";

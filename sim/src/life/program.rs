@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan_node::driver::{TaskHandle, TlsMode};
-use netchan_node::{ErrorKind, Limits, Node};
+use netchan_node::{Limits, Node};
 use netchan_store::StoreOptions;
 
 use super::plan::{HUB, Program, Role};
@@ -88,10 +88,6 @@ impl Run {
         loop {
             let since = now();
             let Err(error) = self.play(role).await else { return };
-            assert!(
-                error.kind() != ErrorKind::TooManyCursors || !self.life.plan.reuses_names,
-                "with few names: {error}"
-            );
             self.life.ledger().failed(self.program, Some(role), since, &error);
             sleep(2 * SECOND).await;
         }

@@ -12,6 +12,8 @@ use crate::log::Log;
 
 /// Bytes before the group's own state: the epoch and the offset up to which it has looked at the log.
 const PREFIX_LEN: usize = 12;
+/// Cursors that are searched for groups at a time. Commits wait meanwhile.
+const SEARCH_SLICE: usize = 256;
 
 /// A group as it was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,14 +98,23 @@ impl Cursors {
         limit: usize,
     ) -> Vec<(CursorKey, Position, Vec<u8>)> {
         let prefix = channel.map_or_else(|| PREFIX.to_vec(), prefix_of);
-        let after = after.map(key_of).unwrap_or_default();
-        let cursors = self.state.scan(&prefix);
-        let groups = cursors.iter().filter(|(key, _)| **key > *after).filter_map(|(key, value)| {
-            let cursor = entry::decode(parse_key(key)?, value)?;
-            let position = cursor.info.position.only()?;
-            Some((cursor.info.key, position, cursor.group.get(PREFIX_LEN..)?.to_vec()))
-        });
-        groups.take(limit).collect()
+        let (mut after, mut groups) = (after.map(key_of), Vec::new());
+        while groups.len() < limit {
+            after = self.state.read(|values| {
+                let slice: Vec<_> = values.scan_after(&prefix, after.as_deref()).take(SEARCH_SLICE).collect();
+                let found = slice.iter().filter_map(|(key, value)| {
+                    let cursor = entry::decode(parse_key(key)?, value)?;
+                    let position = cursor.info.position.only()?;
+                    Some((cursor.info.key, position, cursor.group.get(PREFIX_LEN..)?.to_vec()))
+                });
+                groups.extend(found.take(limit - groups.len()));
+                slice.last().map(|(key, _)| key.to_vec())
+            });
+            if after.is_none() {
+                break;
+            }
+        }
+        groups
     }
 
     /// Whether all groups of a channel have finished all records before `end`. A position in another log is that of a channel that was

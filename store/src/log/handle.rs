@@ -46,7 +46,7 @@ pub(crate) struct LogCore {
     pub(super) env: Arc<Env>,
     pub(super) name: ChannelName,
     pub(super) id: LogId,
-    pub(super) created: Timestamp,
+    pub(crate) created: Timestamp,
     pub(super) unsealable: bool,
     /// The channel's number of partitions, of which this is one.
     pub(super) partitions: Option<Partitions>,

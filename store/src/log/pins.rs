@@ -6,7 +6,7 @@
 //!
 //! The lock is taken after a log's writer lock and after the state log's table, and before a log's state lock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -84,6 +84,13 @@ impl<L: PinnedLog> Table<L> {
         groups.peek().is_some() && groups.all(|group| group.position.as_ref().is_some_and(is_here))
     }
 
+    /// The waiting logs that a cursor of `channel` can pin: its own, or those of its partitions.
+    fn waiting_for(&self, channel: &ChannelName) -> impl Iterator<Item = ChannelName> {
+        let later = channel.with_partition(0).into_iter().flat_map(|first| self.waiting.range(first..));
+        let partitions = later.take_while(move |(name, _)| name.base() == *channel);
+        self.waiting.get_key_value(channel).into_iter().chain(partitions).map(|(name, _)| name.clone())
+    }
+
     fn cursors_of(&self, name: &ChannelName) -> impl Iterator<Item = &Vec<Change>> {
         let prefix = entry::prefix_of(name);
         let cursors = self.cursors.range(Bytes::copy_from_slice(&prefix)..);
@@ -108,7 +115,9 @@ impl<L: PinnedLog> RetentionPins<L> {
         let position = cursor.map(|cursor| cursor.info.position);
         let key = Bytes::copy_from_slice(key);
         let mut table = locked(&self.0);
-        table.cursors.entry(key.clone()).or_default().push(Change { offset, position, is_group });
+        // Most cursors have one change, and a vector would reserve four.
+        let changes = table.cursors.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
+        changes.push(Change { offset, position, is_group });
         table.pending.push_back((offset, key));
     }
 
@@ -117,7 +126,7 @@ impl<L: PinnedLog> RetentionPins<L> {
     pub(crate) fn settle(&self, end: Offset) {
         let mut unpinned = Vec::new();
         let mut table = locked(&self.0);
-        let mut moved: Vec<ChannelName> = Vec::new();
+        let mut moved = BTreeSet::new();
         while table.pending.front().is_some_and(|(offset, _)| *offset < end) {
             let Some((_, key)) = table.pending.pop_front() else { break };
             let Some(changes) = table.cursors.get_mut(&key) else { continue };
@@ -126,22 +135,26 @@ impl<L: PinnedLog> RetentionPins<L> {
             if let [Change { position: None, .. }] = &changes[..] {
                 table.cursors.remove(&key);
             }
-            moved.extend(entry::channel_of(&key).filter(|name| !moved.contains(name)));
+            if !table.waiting.is_empty() {
+                moved.extend(entry::channel_of(&key));
+            }
         }
-        if !moved.is_empty() {
-            let waiting = std::mem::take(&mut table.waiting);
-            for (name, waits) in waiting {
-                let may_be_free = moved.iter().any(|channel| *channel == name || *channel == name.base());
-                let log = waits.log.upgrade().filter(|_| may_be_free);
-                match log.filter(|log| !table.is_pinned(log, waits.before, waits.is_queue)) {
-                    Some(log) => unpinned.push(log),
-                    None if waits.log.strong_count() > 0 => drop(table.waiting.insert(name, waits)),
-                    None => {}
+        for name in moved.iter().flat_map(|channel| table.waiting_for(channel)).collect::<Vec<_>>() {
+            let Some(waits) = table.waiting.remove(&name) else { continue };
+            match waits.log.upgrade() {
+                Some(log) if table.is_pinned(&log, waits.before, waits.is_queue) => {
+                    drop(table.waiting.insert(name, waits))
                 }
+                log => unpinned.extend(log),
             }
         }
         drop(table);
         unpinned.iter().for_each(|log| log.trim_soon());
+    }
+
+    /// Forgets a log that is deleted.
+    pub(crate) fn forget(&self, name: &ChannelName) {
+        locked(&self.0).waiting.remove(name);
     }
 
     /// Returns true if a cursor pins records of `log` before `before`. If so, the log is trimmed once none does. All records of a queue
@@ -150,7 +163,6 @@ impl<L: PinnedLog> RetentionPins<L> {
         let mut table = locked(&self.0);
         let is_pinned = table.is_pinned(log, before, is_queue);
         if is_pinned {
-            table.waiting.retain(|_, entry| entry.log.strong_count() > 0);
             table
                 .waiting
                 .insert(log.name().clone(), WaitingLog { log: Arc::downgrade(log), before, is_queue });
@@ -218,31 +230,16 @@ mod tests {
 
     #[test]
     fn deleted_logs_do_not_stay_registered() {
-        let (store, [log, other, third], key, set) = logs();
-        let (from, to) = (set(0), set(10));
-        let pins = RetentionPins::new();
-        let key_of = |log: &Log| {
-            let key = String::from_utf8(key.to_vec()).unwrap();
-            key.replacen("/a\0", &format!("/{}\0", log.name()), 1).into_bytes()
-        };
-        // Without a position: it reads everything.
-        let nowhere = [&from[..32], &[0; 8]].concat();
-        for (change, log) in [(0, &log), (1, &other), (2, &third)] {
-            pins.note(Offset(change), &key_of(log), Some(&nowhere));
-        }
-        pins.settle(Offset(3));
+        let (store, [log, other, third], _, set) = logs();
+        let pins = &log.0.env.pins;
         let waiting = || locked(&pins.0).waiting.keys().map(ToString::to_string).collect::<Vec<_>>();
-        assert!(pins.is_pinned(&log.0, Offset(5), false) && pins.is_pinned(&other.0, Offset(1), false));
-        assert_eq!(waiting(), ["a", "b"]);
-        store.delete(&ChannelName::new("b").unwrap()).unwrap();
-        drop(other);
-        assert!(pins.is_pinned(&third.0, Offset(1), false));
-        assert_eq!(waiting(), ["a", "c"], "registering a log removes deleted ones");
-        store.delete(&ChannelName::new("c").unwrap()).unwrap();
-        drop(third);
-        // Moving a cursor does so too, also one of another channel.
-        pins.note(Offset(3), &key, Some(&to));
-        pins.settle(Offset(4));
+        assert!(pins.is_pinned(&log.0, Offset(5), false));
+        assert!(pins.is_pinned(&other.0, Offset(1), true) && pins.is_pinned(&third.0, Offset(1), true));
+        assert_eq!(waiting(), ["a", "b", "c"]);
+        store.delete(other.name()).unwrap();
+        assert_eq!(waiting(), ["a", "c"]);
+        store.delete(third.name()).unwrap();
+        set(10);
         assert_eq!(waiting(), [""; 0], "the first log is unpinned");
     }
 }

@@ -251,6 +251,7 @@ impl Store {
 
     /// Makes a new channel visible, and wakes the tasks that wait for it.
     fn announce(&self, channel: &Channel, meta: &Meta) {
+        self.0.state.set_channel(&meta.name, true);
         let mut channels = locked(&self.0.channels);
         channel.exists.store(true, Ordering::Release);
         let mut waiting = channels.waiting.remove(&meta.name).unwrap_or_default();
@@ -292,11 +293,19 @@ impl Store {
         tracing::info!(channel = %name, %id, "deleted a channel");
         slot.is_deleted = true;
         channel.exists.store(false, Ordering::Release);
+        // These go by the name, so they come before it is free for another channel.
+        self.0.state.set_channel(name, false);
+        self.0.env.pins.forget(name);
         let mut channels = locked(&self.0.channels);
         channels.by_name.remove(name);
         channels.created.remove(id);
         drop(channels);
-        if let Err(error) = self.0.state.remove(&super::close_note_key(id)) {
+        let key = super::close_note_key(id);
+        // Any change also drops the orphans that are too many now.
+        let removed = self.0.state.change(|values| {
+            Ok::<_, StoreError>(((), values.get(&key).map(|_| (key, None)).into_iter().collect()))
+        });
+        if let Err(error) = removed {
             // The note of a log that does not exist is never read.
             tracing::debug!(channel = %name, %error, "cannot remove the note of a deleted channel");
         }

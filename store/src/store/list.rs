@@ -31,14 +31,14 @@ impl Store {
         limit: usize,
         matches: impl Fn(&ChannelName) -> bool,
     ) -> Vec<LogInfo> {
-        let names: Vec<ChannelName> = {
+        let next = |after: Option<&ChannelName>| {
             let channels = locked(&self.0.channels);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let channels = channels.by_name.range::<ChannelName, _>((start, Bound::Unbounded));
-            let channels = channels.filter(|(name, channel)| matches(name) && channel.exists());
-            channels.map(|(name, _)| name.clone()).collect()
+            let mut later = channels.by_name.range::<ChannelName, _>((start, Bound::Unbounded));
+            later.find(|(name, channel)| matches(name) && channel.exists()).map(|(name, _)| name.clone())
         };
-        let infos = names.iter().filter_map(|name| match self.info(name) {
+        let names = std::iter::successors(next(after), |name| next(Some(name)));
+        let infos = names.filter_map(|name| match self.info(&name) {
             Ok(info) => info,
             Err(error) => {
                 tracing::warn!(channel = %name, %error, "cannot open a channel: leaving it out of a list");
@@ -84,6 +84,12 @@ impl Store {
         counters.push((Counter::CHANNELS, existing));
         counters.push((Counter::LOGS_OPEN, open));
         counters.push((Counter::BYTES_ON_DISK, bytes));
+        self.0.state.read(|values| {
+            let index = values.cursor_index();
+            counters.push((Counter::CURSORS, index.living as u64));
+            counters.push((Counter::CURSORS_LIMIT, index.limit as u64));
+            counters.push((Counter::CURSORS_ORPHANED, index.orphans() as u64));
+        });
         if let Ok(space) = self.0.env.disk.space() {
             counters.extend([(Counter::VOLUME_FREE, space.free), (Counter::VOLUME_TOTAL, space.total)]);
         }

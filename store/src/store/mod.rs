@@ -165,7 +165,9 @@ impl Store {
             is_read_only,
             tracker,
         });
-        let state = StateLog::open(&env, STATE_DIR, &state_meta).inspect_err(|_| env.committer.stop())?;
+        let names = metas.iter().map(|meta| meta.name.clone()).collect();
+        let state =
+            StateLog::open(&env, STATE_DIR, &state_meta, names).inspect_err(|_| env.committer.stop())?;
         if !is_read_only {
             reserve::create(&*env.disk);
         }

@@ -2,7 +2,7 @@
 
 use crate::rig::*;
 use netchan_proto::limits::{MAX_CHANNEL_CURSORS, MAX_NODE_CURSORS};
-use netchan_proto::wire::CursorKey;
+use netchan_proto::wire::{Counter, CursorKey};
 use netchan_proto::{CursorName, Durability, Epoch, LogId, Offset, Position, Positions, Start, Timestamp};
 use netchan_store::disk::SimDisk;
 use netchan_store::{CursorError, GroupState, Log, LogError, Store};
@@ -296,7 +296,12 @@ fn a_channel_and_a_node_have_only_so_many_cursors() {
         let key = key(&format!("c{channel:02}"), &format!("n{cursor}"));
         cursors.take(&key, None, Some(&Positions::default()), NOW).map(drop)
     };
-    let channels = MAX_NODE_CURSORS / MAX_CHANNEL_CURSORS;
+    let channels = 2;
+    assert!(store.counters().contains(&(Counter::CURSORS_LIMIT, MAX_NODE_CURSORS as u64)));
+    cursors.set_limit(channels * MAX_CHANNEL_CURSORS);
+    for channel in 0..=channels {
+        store.create_or_open(&name(&format!("c{channel:02}")), &small(Durability::Sync)).unwrap();
+    }
     make(0, 0).unwrap();
     // The others, as they stand in the state log, with one sync for all.
     let pairs =
@@ -313,6 +318,9 @@ fn a_channel_and_a_node_have_only_so_many_cursors() {
     make(0, 0).unwrap();
     cursors.delete(&key("c00", "n0")).unwrap();
     make(channels, 0).unwrap();
+    assert_eq!(limit(make(channels, 1)), "the node");
+    store.delete(&name("c01")).unwrap();
+    make(channels, 1).unwrap();
 }
 
 /// NC-CUR-006, NC-DSK-070: the power goes at each operation of a script of takes, commits, sets and removals, with many

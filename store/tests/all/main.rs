@@ -39,6 +39,7 @@ mod log_model;
 mod many_segments;
 mod new_channels;
 mod opening;
+mod orphans;
 mod partitions;
 mod pitfalls;
 mod power_cuts;

@@ -120,3 +120,23 @@ fn the_state_log_is_not_compacted_while_all_of_it_counts() {
     assert_eq!(disk.list("state").unwrap().iter().filter(|name| name.ends_with(".log")).count(), 1);
     assert!(disk.contents(&format!("state/{:020}.log", 0)).is_some());
 }
+
+/// NC-DSK-072
+#[test]
+fn changes_during_a_compaction_of_many_keys_are_kept() {
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    let keys: Vec<_> = (0..10_000_u32).map(u32::to_be_bytes).collect();
+    std::thread::scope(|scope| {
+        store.state().put_all(keys.iter().map(|key| (&key[..], Some(&b"old"[..])))).unwrap();
+        let filling =
+            scope.spawn(|| (0..60).for_each(|_| store.state().put(b"large", &[0; 50_000]).unwrap()));
+        for (index, key) in keys.iter().step_by(7).enumerate().take_while(|_| !filling.is_finished()) {
+            store.state().put_all([(&key[..], (index % 2 == 0).then_some(&b"new"[..]))]).unwrap();
+        }
+    });
+    assert!(disk.contents(&format!("state/{:020}.log", 0)).is_none(), "it was compacted");
+    let expected = store.state().scan(b"");
+    disk.lose_all();
+    assert!(open(&disk).state().scan(b"") == expected);
+}

@@ -46,8 +46,6 @@ pub(super) struct CursorCommits {
 pub(super) struct CursorSearch {
     stream: StreamId,
     request: Request,
-    /// Cursors in the pages before.
-    items: usize,
 }
 
 impl CursorCommits {
@@ -292,7 +290,7 @@ impl PatternCore {
             return false;
         }
         if self.commits.search.is_none() {
-            self.search_cursors(Request::Cursors(Cursors { channel: None, after: None }), 0);
+            self.search_cursors(Request::Cursors(Cursors { channel: None, after: None }));
         }
         true
     }
@@ -315,20 +313,19 @@ impl PatternCore {
             let stream = connection.request(request.clone()).ok();
             // A receiver that does not follow must not end before the reply.
             let awaited = stream.filter(|_| !self.options.follow);
-            self.commits.search = awaited.map(|stream| CursorSearch { stream, request, items: 0 });
+            self.commits.search = awaited.map(|stream| CursorSearch { stream, request });
         }
     }
 
-    fn search_cursors(&mut self, request: Request, items: usize) {
+    fn search_cursors(&mut self, request: Request) {
         let connection = self.reconnect.connection();
         let stream = connection.and_then(|connection| connection.request(request.clone()).ok());
-        self.commits.search = stream.map(|stream| CursorSearch { stream, request, items });
+        self.commits.search = stream.map(|stream| CursorSearch { stream, request });
     }
 
     /// Handles a page of the node's cursors.
     pub(super) fn on_cursors(&mut self, reply: &Reply, now: Instant) {
-        let (Some(CursorSearch { request, mut items, .. }), Reply::Cursors(page)) =
-            (self.commits.search.take(), reply)
+        let (Some(CursorSearch { request, .. }), Reply::Cursors(page)) = (self.commits.search.take(), reply)
         else {
             return;
         };
@@ -337,8 +334,8 @@ impl PatternCore {
             self.options.cursor.as_ref() == Some(cursor)
                 && self.means(channel).unwrap_or_else(|| self.options.covers(channel))
         });
-        match next_page(&request, reply, &mut items).filter(|_| !is_found) {
-            Some(next) => self.search_cursors(next, items),
+        match next_page(&request, reply, &mut 0).filter(|_| !is_found) {
+            Some(next) => self.search_cursors(next),
             None => {
                 self.commits.were_used = Some(is_found);
                 self.begin_watching(now);

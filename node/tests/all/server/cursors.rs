@@ -1,7 +1,7 @@
 //! Cursors over a served connection.
 
 use netchan_proto::conn::{ConnectionConfig, Event, Full};
-use netchan_proto::limits::{MAX_CHANNEL_CURSORS, MAX_CURSORS};
+use netchan_proto::limits::{MAX_CHANNEL_CURSORS, MAX_CONTROL_RATE, MAX_CURSORS};
 use netchan_proto::wire::{
     CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply, Done, ErrorFrame,
     Reply, Request, StreamId,
@@ -255,6 +255,35 @@ fn cursors_are_listed_in_pages_and_limited_in_number() {
     let one_more = take_early(&mut link, &key("a", "more"));
     assert_eq!(one_more, refused(ErrorCode::TOO_MANY_CURSORS));
     assert!(take_early(&mut link, &key("b", "more")).is_ok());
+}
+
+/// NC-FRM-028, NC-CUR-025
+#[test]
+#[ignore = "slow"]
+fn more_cursors_than_a_burst_of_pages_are_listed_and_make_no_receiver_skip_records() {
+    let node = TestNode::new();
+    let mut link = node.link();
+    take_early(&mut link, &key("z", "mine")).unwrap();
+    let value = node.store.state().get(b"cursor/z\0mine").unwrap();
+    let channels = 5 * MAX_CONTROL_RATE as usize * MAX_CURSORS / 1000;
+    for channel in 0..channels {
+        node.log(&format!("c{channel}"));
+        let keys: Vec<_> = (0..1000).map(|cursor| format!("cursor/c{channel}\0n{cursor}")).collect();
+        node.store.state().put_all(keys.iter().map(|key| (key.as_bytes(), Some(&value[..])))).unwrap();
+    }
+    let (mut after, mut count) = (None, 0);
+    while after != Some(key("z", "mine")) {
+        link.events.clear();
+        let mut cursors = page(&mut link, Cursors { channel: None, after }).cursors;
+        count += cursors.len();
+        after = Some(cursors.pop().unwrap().key);
+    }
+    assert_eq!(count, channels * 1000 + 1);
+
+    node.fill(&node.log("younger"), 1, false);
+    let mut start =
+        |cursor| offset(&take(&mut link, &key("younger", cursor), Start::Latest, true, 0).unwrap());
+    assert_eq!((start("mine"), start("new")), (Some(0), Some(1)));
 }
 
 /// NC-CUR-006: replies come after the disk has the change.
