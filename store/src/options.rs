@@ -44,7 +44,8 @@ pub struct StoreOptions {
     /// The most files that stay open, beside those in use at the moment. A log whose file was closed opens it again for the next
     /// read or write. Default: half of what the process may open (`RLIMIT_NOFILE`), but at most 4096.
     pub max_open_files: usize,
-    /// How long an unused log keeps its open files and memory. It may take up to twice as long. Default 10 s.
+    /// How long an unused log keeps its open files and memory. It may take up to twice as long. A small log without handles
+    /// is then closed, and opens again when it is asked for. Default 10 s.
     pub idle_after: Duration,
     /// The clock. Default: the system's.
     pub clock: Arc<dyn Clock>,

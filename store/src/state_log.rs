@@ -20,7 +20,7 @@ use netchan_proto::{ChannelName, Offset, RecordRef};
 use self::cursor_index::CursorIndex;
 use crate::cursor_entry::prefix_of;
 use crate::error::{log_unusable, store_error};
-use crate::log::{CloseNote, Env, Log};
+use crate::log::{Env, Log, Past};
 use crate::meta::Meta;
 use crate::sync::{Mutex, locked};
 use crate::table_sizes::table_sizes;
@@ -132,7 +132,7 @@ impl StateLog {
         meta: &Meta,
         channels: HashSet<ChannelName>,
     ) -> Result<StateLog, StoreError> {
-        let log = Log(crate::log::open(env, dir, meta, CloseNote::default())?);
+        let log = Log(crate::log::open(env, dir, meta, Past::default())?);
         let mut table = Table { cursors: CursorIndex::new(channels), ..Table::default() };
         let mut from = log.first();
         while from < log.visible() {
@@ -211,6 +211,12 @@ impl StateLog {
     /// [`StoreError::Io`]: when the store is opened again, the key may have the old value or the new one. [`StoreError::Closed`].
     pub fn put(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         self.put_all([(key, Some(value))])
+    }
+
+    /// Sets a key that a crash may lose, and leaves the sync to the committer.
+    pub(crate) fn put_hint(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        self.set(&mut locked(&self.table), key, Some(value))?;
+        self.compact_if_due()
     }
 
     /// Removes `key` durably. Blocks on the disk.

@@ -56,6 +56,10 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
+    pub(super) fn is_queued(&self) -> bool {
+        self.is_queued.load(Ordering::Acquire)
+    }
+
     /// Keeps the log from being evicted as idle by the next sweep.
     pub(crate) fn touch(&self) {
         self.was_used.store(true, Ordering::Relaxed);

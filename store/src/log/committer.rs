@@ -1,4 +1,4 @@
-//! Runs the commits, timers and cache sweeps of all logs: in a small pool of threads, or in the caller of `run_commits` or
+//! Runs the commits, timers, deadlines and cache sweeps of all logs: in a small pool of threads, or in the caller of `run_commits` or
 //! `poll_commits`.
 //!
 //! A log is in the queue at most once, and one thread at a time works on it. Meanwhile its appends gather, and the next commit
@@ -12,13 +12,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
-use netchan_proto::Timestamp;
+use netchan_proto::{ChannelName, Timestamp};
 
 use super::cache::{Evict, LogCache};
+use super::deadlines::Deadlines;
 use crate::clock::Clock;
 use crate::sync::{Builder, Condvar, JoinHandle, Mutex, MutexGuard, locked};
 
@@ -54,6 +55,8 @@ pub(crate) struct Timer {
     number: u64,
 }
 
+type DeadlineHandler = Box<dyn Fn(&ChannelName, Timestamp) + Send + Sync>;
+
 pub(crate) struct Committer<L> {
     queue: Mutex<Queue<L>>,
     work: Condvar,
@@ -61,6 +64,7 @@ pub(crate) struct Committer<L> {
     cache: Arc<LogCache<L>>,
     sweep_interval: Duration,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    on_deadline: OnceLock<DeadlineHandler>,
 }
 
 struct Queue<L> {
@@ -81,6 +85,11 @@ struct Queue<L> {
     latest: Option<Timestamp>,
     timers_made: u64,
     next_sweep: Option<Timestamp>,
+    deadlines: Deadlines,
+    /// A thread handles a deadline. The others stay free for commits.
+    is_at_deadline: bool,
+    /// A further thread was started for that purpose.
+    has_extra_thread: bool,
     is_stopping: bool,
     /// The task that commits in place of threads, while it waits.
     task: Option<Waker>,
@@ -90,6 +99,7 @@ enum Work<L> {
     Commit(Arc<L>, Effort),
     Timer(Arc<L>, Timer),
     Sweep,
+    Deadline(ChannelName),
 }
 
 impl<L> Queue<L> {
@@ -106,16 +116,20 @@ impl<L> Queue<L> {
             latest: None,
             timers_made: 0,
             next_sweep: None,
+            deadlines: Deadlines::default(),
+            is_at_deadline: false,
+            has_extra_thread: false,
             is_stopping: false,
             task: None,
         }
     }
 
     fn take(&mut self, now: Timestamp) -> Option<Work<L>> {
-        if self.latest.is_some_and(|latest| now.plus_nanos(BACKWARD_JUMP) < latest) {
+        if let Some(latest) = self.latest.filter(|latest| now.plus_nanos(BACKWARD_JUMP) < *latest) {
             // Otherwise nothing would be due for as long as the clock was ahead.
             self.overtaken.extend(std::mem::take(&mut self.timers));
             self.next_sweep = self.next_sweep.map(|due| due.min(now));
+            self.deadlines.shift(now.0.saturating_sub(latest.0));
             self.latest = None;
         }
         self.latest = self.latest.max(Some(now));
@@ -134,7 +148,19 @@ impl<L> Queue<L> {
                 return Some(Work::Timer(log, timer));
             }
         }
-        self.take_commit().or_else(|| self.next_sweep.take_if(|due| *due <= now).map(|_| Work::Sweep))
+        self.take_commit()
+            .or_else(|| self.next_sweep.take_if(|due| *due <= now).map(|_| Work::Sweep))
+            .or_else(|| self.take_deadline(now))
+    }
+
+    fn next_deadline(&self) -> Option<Timestamp> {
+        self.deadlines.first().filter(|_| !self.is_at_deadline && !self.is_stopping)
+    }
+
+    fn take_deadline(&mut self, now: Timestamp) -> Option<Work<L>> {
+        self.next_deadline().filter(|due| *due <= now)?;
+        self.is_at_deadline = true;
+        self.deadlines.pop().map(Work::Deadline)
     }
 
     fn take_commit(&mut self) -> Option<Work<L>> {
@@ -162,10 +188,10 @@ impl<L> Queue<L> {
         self.has_write() || !self.for_disk.is_empty()
     }
 
-    /// The time of the next timer or sweep.
+    /// The time of the next timer, sweep or deadline.
     fn due(&self) -> Option<Timestamp> {
         let timer = self.timers.first_key_value().map(|(timer, _)| timer.when);
-        [timer, self.next_sweep].into_iter().flatten().min()
+        [timer, self.next_sweep, self.next_deadline()].into_iter().flatten().min()
     }
 }
 
@@ -182,6 +208,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
             cache,
             sweep_interval: idle_after.max(MIN_SWEEP_INTERVAL),
             threads: Mutex::default(),
+            on_deadline: OnceLock::new(),
         })
     }
 
@@ -225,6 +252,25 @@ impl<L: CommitTarget + Evict> Committer<L> {
             self.notify(queue);
         }
         timer
+    }
+
+    /// Sets the handler of all deadlines, once. Without one, they pass without effect.
+    pub(crate) fn on_deadline(&self, handler: impl Fn(&ChannelName, Timestamp) + Send + Sync + 'static) {
+        self.on_deadline.get_or_init(|| Box::new(handler));
+    }
+
+    pub(crate) fn remove_deadline(&self, name: &ChannelName) {
+        locked(&self.queue).deadlines.remove(name);
+    }
+
+    /// Replaces a channel's deadline.
+    pub(crate) fn set_deadline(&self, name: &ChannelName, now: Timestamp, after: Duration) {
+        let mut queue = locked(&self.queue);
+        let before = queue.due();
+        queue.deadlines.set(name, now.plus_nanos(i64::try_from(after.as_nanos()).unwrap_or(i64::MAX)));
+        if queue.due() != before {
+            self.notify(queue);
+        }
     }
 
     /// Wakes the task, or a thread.
@@ -283,6 +329,10 @@ impl<L: CommitTarget + Evict> Committer<L> {
                 }
             }
             Work::Timer(log, timer) => log.on_timer(timer, now),
+            Work::Deadline(name) => {
+                self.on_deadline.get().inspect(|handler| handler(&name, now));
+                locked(&self.queue).is_at_deadline = false;
+            }
             Work::Sweep => {
                 self.cache.sweep();
                 if !self.cache.is_empty() {
@@ -335,9 +385,13 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         Ok(())
     }
 
-    /// Wakes or starts one more thread, if there is something for it to commit.
-    fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>) {
-        if !queue.has_commit() {
+    /// Wakes or starts one more thread, if there is something for it to commit. Only a running thread starts others, so one must be
+    /// left waiting before `work` that can take long.
+    fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>, work: &Work<L>) {
+        let needs_extra = queue.waiting_threads == 0
+            && matches!(work, Work::Deadline(_))
+            && !std::mem::replace(&mut queue.has_extra_thread, true);
+        if !queue.has_commit() && !needs_extra {
             return;
         }
         if queue.waiting_threads > 0 {
@@ -359,7 +413,7 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         loop {
             let now = self.clock.now();
             if let Some(work) = queue.take(now) {
-                self.call_next(queue);
+                self.call_next(queue, &work);
                 self.work_on(work, now);
                 queue = locked(&self.queue);
                 continue;
@@ -391,7 +445,7 @@ mod tests {
         queue.for_disk.extend("XYZ".chars().map(Arc::new));
         let next = || match queue.take(Timestamp(0))? {
             Work::Commit(log, _) => Some(*log),
-            Work::Timer(..) | Work::Sweep => None,
+            Work::Timer(..) | Work::Sweep | Work::Deadline(_) => None,
         };
         let taken = std::iter::from_fn(next).collect();
         assert!(!queue.has_commit());

@@ -49,7 +49,7 @@ const LATEST: Timestamp = Timestamp(7_258_118_400 * SECOND);
 
 /// What the clocks show at a moment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(crate) struct Reading {
     clock: Timestamp,
     /// By the steady clock, if there is one.
     steady: Option<Duration>,
@@ -61,7 +61,7 @@ impl Reading {
     }
 
     /// Reads the steady clock too. `now` was just read, and is read again unless that was at the same moment.
-    pub(super) fn after(mut now: Timestamp, clock: &dyn Clock) -> Reading {
+    pub(crate) fn after(mut now: Timestamp, clock: &dyn Clock) -> Reading {
         let mut steady = clock.steady();
         // The thread may be suspended between the two. That is no change of the clock.
         for _ in 0..8 {
@@ -111,7 +111,7 @@ impl ClockChange {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LogClock {
     /// The time of the newest record.
     newest: Timestamp,

@@ -7,7 +7,7 @@
 //! | `results`, `buffers` | what calls take and return; memory for reads |
 //! | `log_clock` | the times of records, also when the clock is set back |
 //! | `file`, `scan`, `epochs`, `producers`, `index`, `segment`, `torn_tail`, `uncertain`, `closed` | a segment's file: its head, its batches, and where they begin |
-//! | `cache`, `open_files`, `committer`, `pins` | shared by the logs of a store: which to evict, which to commit, what cursors pin |
+//! | `cache`, `open_files`, `deadlines`, `committer`, `pins` | shared by the logs of a store: which to evict, which to commit, what cursors pin |
 //! | `claims` | which publisher may append as a producer |
 //! | `waiters`, `queue`, `tail` | wakers; batches before and after their commit |
 //! | `segment_size`, `size_limits` | how large segments may grow; which limits of a log's size it can have together |
@@ -16,7 +16,7 @@
 //! | `append`, `poll`, `read`, `seek`, `lag`, `info` | what senders and readers call |
 //! | `retention` | decides which segments to delete, and deletes them |
 //! | `commit`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
-//! | `settings`, `truncate`, `lifecycle`, `recover` | changes, closes and opens a log |
+//! | `settings`, `truncate`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
 //!
 //! Locks are taken in the order writer, state. No waker is called while the state's lock is held.
 
@@ -28,9 +28,11 @@ pub(crate) mod claims;
 mod closed;
 mod commit;
 pub(crate) mod committer;
+mod deadlines;
 pub(crate) mod epochs;
 pub(crate) mod file;
 mod handle;
+mod idle;
 pub(crate) mod index;
 mod info;
 mod lag;
@@ -68,9 +70,10 @@ pub use buffers::{Buffer, BufferPool};
 pub(crate) use closed::{CloseNote, info_without_opening, sealed_digest};
 pub(crate) use handle::Env;
 pub use handle::Log;
+pub(crate) use idle::IdleLog;
 pub use lag::Lag;
-pub(crate) use log_clock::time_ahead;
-pub(crate) use recover::open;
+pub(crate) use log_clock::{Reading, time_ahead};
+pub(crate) use recover::{Past, open};
 pub use results::{Appended, Batches, ChangeCount, Claim, Part, Resolved, RolledBack, TailRead, Watermark};
 pub use settings::ChannelSettings;
 pub use size_limits::check as check_limits;

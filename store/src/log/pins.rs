@@ -152,6 +152,10 @@ impl<L: PinnedLog> RetentionPins<L> {
         unpinned.iter().for_each(|log| log.trim_soon());
     }
 
+    pub(super) fn is_waiting(&self, name: &ChannelName) -> bool {
+        locked(&self.0).waiting.contains_key(name)
+    }
+
     /// Forgets a log that is deleted.
     pub(crate) fn forget(&self, name: &ChannelName) {
         locked(&self.0).waiting.remove(name);

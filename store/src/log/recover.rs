@@ -18,6 +18,7 @@ use super::closed::CloseNote;
 use super::epochs::Epochs;
 use super::file::read_exactly;
 use super::handle::{Env, LogCore};
+use super::idle::IdleLog;
 use super::log_clock::{self, ClockChange, LogClock, Reading};
 use super::pins::PinnedLog;
 use super::producers::Producers;
@@ -65,14 +66,25 @@ struct LogEnd {
 
 type Recovered = (Arc<dyn DiskFile>, LogEnd);
 
-/// Opens the log in `dir`, and creates its first segment if there is none. `closed` is what the state log noted when the log was last
-/// closed.
+/// The knowledge of a log that its own files lack.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Past<'a> {
+    /// The state log's note of how it ended when it was last closed.
+    pub(crate) closed: CloseNote,
+    /// Set if this store has closed it for being idle.
+    pub(crate) idle: Option<&'a IdleLog>,
+    /// An earlier look at the clock. Changes of the clock since then make no record older.
+    pub(crate) clock: Option<Reading>,
+}
+
+/// Opens the log in `dir`, and creates its first segment if there is none.
 pub(crate) fn open(
     env: &Arc<Env>,
     dir: &str,
     meta: &Meta,
-    closed: CloseNote,
+    past: Past<'_>,
 ) -> Result<Arc<LogCore>, StoreError> {
+    let closed = past.closed;
     let disk = &*env.disk;
     let names = disk.list(dir).map_err(failed("listing", dir))?;
     let mut bases: Vec<Offset> = names.iter().filter_map(|name| segment::base_of(name)).collect();
@@ -82,7 +94,7 @@ pub(crate) fn open(
     let is_new = bases.is_empty() && closed.durable == Offset::ZERO;
     let segments = bases.into_iter().map(|base| Arc::new(Segment::new(dir, base))).collect();
 
-    let mut recovery = Recovery { env, dir, meta, closed, segments, clock_changes };
+    let mut recovery = Recovery { env, dir, meta, past, segments, clock_changes };
     let (file, end) = loop {
         let Some(newest) = recovery.segments.last().cloned() else {
             let digest = (closed.durable == Offset::ZERO).then_some(Digest::START);
@@ -113,12 +125,29 @@ struct Recovery<'a> {
     env: &'a Arc<Env>,
     dir: &'a str,
     meta: &'a Meta,
-    closed: CloseNote,
+    past: Past<'a>,
     segments: Vec<Arc<Segment>>,
     clock_changes: Vec<ClockChange>,
 }
 
 impl Recovery<'_> {
+    /// The log as this store has closed it, if its files still end there.
+    fn idle(&self, end: &LogEnd) -> Option<&IdleLog> {
+        let is_same =
+            |idle: &&IdleLog| idle.info.next == end.at.offset && idle.info.epoch == end.epochs.last();
+        self.past.idle.filter(|_| end.lost_to.is_none()).filter(is_same)
+    }
+
+    fn times(&self, end: &LogEnd) -> LogClock {
+        if let Some(idle) = self.idle(end).filter(|idle| idle.times.newest() == end.last_time) {
+            return idle.times.clone();
+        }
+        let is_partition = partition_count(&self.meta.options).is_some();
+        let mut times = LogClock::new(end.last_time, self.clock_changes.clone(), is_partition);
+        self.past.clock.into_iter().for_each(|earlier| times.see(earlier));
+        times
+    }
+
     /// Creates a new segment.
     fn begin(
         &mut self,
@@ -179,7 +208,7 @@ impl Recovery<'_> {
             return Err(StoreError::Damaged { path: path.clone(), what: "it belongs to another log" });
         }
         if head.is_none()
-            && self.closed.durable <= segment.base
+            && self.past.closed.durable <= segment.base
             && search(&*file, seed, 0, u64::MAX, |header| header.base_offset >= segment.base)
                 .map_err(io("reading"))?
                 .is_none()
@@ -190,6 +219,9 @@ impl Recovery<'_> {
         let mut end = self.end_before(segment, head.as_ref(), &*file).map_err(io("reading"))?;
         self.read_batches(segment, &*file, &mut end).map_err(io("reading"))?;
         self.restore_seal(segment, &mut end);
+        if self.idle(&end).is_some() && file.size().is_ok_and(|size| size == end.at.pos) {
+            return Ok(Some((file, end))); // this store has synced all of it
+        }
         let is_certain = end.lost_to.is_some() || end.seal == Some(end.at.pos);
         if self.env.is_read_only {
             end.uncertain = (!is_certain).then(|| self.uncertain(segment, &end));
@@ -228,7 +260,7 @@ impl Recovery<'_> {
                 index.before(index.damage_at(durable).map_or(durable, |damage| damage.to))
             }
         };
-        let is_unproven = !is_durable || end.seal.is_some() && !self.closed.is_sealed;
+        let is_unproven = !is_durable || end.seal.is_some() && !self.past.closed.is_sealed;
         Uncertain { from, end: end.at.pos, is_unproven }
     }
 
@@ -250,7 +282,7 @@ impl Recovery<'_> {
             last_batch: 0,
             seal: None,
             digest: head.and_then(|head| head.digest),
-            durable: self.closed.durable.max(head.and_then(|head| head.lost_to).unwrap_or_default()),
+            durable: self.past.closed.durable.max(head.and_then(|head| head.lost_to).unwrap_or_default()),
             lost_to: None,
             pending_tail: None,
             uncertain: None,
@@ -371,7 +403,7 @@ impl Recovery<'_> {
     /// A log that was closed as sealed stays sealed, even if its seal or the whole segment is damaged. What is in the seal's place is
     /// not a torn tail then.
     fn restore_seal(&self, segment: &Segment, end: &mut LogEnd) {
-        if self.closed.is_sealed && end.seal.is_none() && end.lost_to.is_none() {
+        if self.past.closed.is_sealed && end.seal.is_none() && end.lost_to.is_none() {
             tracing::error!(
                 channel = %self.meta.name, path = segment.path, pos = end.at.pos, "the seal is damaged or missing"
             );
@@ -420,6 +452,8 @@ impl Recovery<'_> {
         let data_start = head.map_or(0, |head| head.data_start);
         let created = head.map_or(self.meta.created, |head| head.created);
         let size = file.size();
+        let (times, has_own_epoch) =
+            (self.times(&end), self.idle(&end).is_some_and(|idle| idle.has_own_epoch));
         // Closed segments are durable, and so was what was truncated.
         let durable = match &end.uncertain {
             Some(_) => end.durable.max(newest.base).max(self.meta.start).min(end.at.offset),
@@ -461,7 +495,8 @@ impl Recovery<'_> {
             durable,
             end: end.at.offset,
             end_pos: end.at.pos,
-            times: LogClock::new(end.last_time, self.clock_changes, partition_count(&options).is_some()),
+            times,
+            has_own_epoch,
             epochs: end.epochs,
             producers: end.producers,
             is_sealed: end.seal.is_some(),
@@ -502,6 +537,9 @@ impl Recovery<'_> {
             log.enter_cache();
             return log;
         }
+        if !is_state_log {
+            self.env.committer.set_deadline(&log.name, now, self.env.options.idle_after);
+        }
         log.see_clock(now);
         {
             let mut writer = locked(&log.writer);
@@ -524,13 +562,14 @@ impl Recovery<'_> {
             let failure = retryable("setting aside the torn tail of")(error);
             locked(&log.writer).fail(&log, &failure, now);
         }
-        let state = locked(&log.state);
-        tracing::info!(
-            channel = %log.name, path = log.dir, first = state.first().0, next = state.queued.0,
-            epoch = state.epochs.last().0, segments = state.segments.len(), sealed = state.sealed_at.is_some(),
-            durability = %state.durability, "opened a log"
-        );
-        drop(state);
+        if self.past.idle.is_none() {
+            let state = locked(&log.state);
+            tracing::info!(
+                channel = %log.name, path = log.dir, first = state.first().0, next = state.queued.0,
+                epoch = state.epochs.last().0, segments = state.segments.len(), sealed = state.sealed_at.is_some(),
+                durability = %state.durability, "opened a log"
+            );
+        }
         log.enter_cache();
         if self.meta.start > Offset::ZERO {
             log.remove_before(self.meta.start);

@@ -183,13 +183,13 @@ impl LogCore {
     }
 
     /// The time of the last record before the segments `later`.
-    fn newest_before(&self, later: &[Arc<Segment>]) -> Option<Timestamp> {
+    pub(super) fn newest_before(&self, later: &[Arc<Segment>]) -> Option<Timestamp> {
         // Instead of a damaged head the next one is used, so the segment may stay longer.
         let mut heads = later.iter().filter_map(|segment| segment.head(&*self.env.disk).ok().flatten());
         heads.next().map(|head| head.previous_time)
     }
 
-    /// Logs that records go long after their time. A log that is open removes them soon, so either no program had it open, or the clock
+    /// Logs that records go long after their time. An open store removes them soon, so either no program had it open, or the clock
     /// was changed in the meantime.
     fn tell_overdue(&self, max_age: Duration, now: Timestamp, newest: Timestamp) {
         let age = now.since(locked(&self.state).queue.times.sent_at(newest));

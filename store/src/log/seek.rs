@@ -206,6 +206,9 @@ impl LogCore {
         if first == next {
             return Timestamp::MIN;
         }
+        if let Some((_, time)) = locked(&self.state).first_time.filter(|(offset, _)| *offset == first) {
+            return time;
+        }
         let find = || -> Result<Timestamp, LogError> {
             let extent = self.extent(first)?;
             let file = self.open_segment(&extent.segment)?;
@@ -219,7 +222,7 @@ impl LogCore {
                 None => Ok(Timestamp::MIN),
             }
         };
-        find().unwrap_or(Timestamp::MIN)
+        find().inspect(|time| locked(&self.state).first_time = Some((first, *time))).unwrap_or(Timestamp::MIN)
     }
 }
 

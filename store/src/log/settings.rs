@@ -133,8 +133,10 @@ impl LogCore {
         start: Offset,
         content: Option<Content>,
     ) -> Result<(), StoreError> {
-        let (name, id, created) = (self.name.clone(), self.id, self.created);
-        let meta = Meta { name, id, created, options, start, content };
-        meta::replace(&*self.env.disk, &self.dir, "meta", &meta.encode())
+        meta::replace(&*self.env.disk, &self.dir, "meta", &self.meta(options, start, content).encode())
+    }
+
+    pub(super) fn meta(&self, options: LogOptions, start: Offset, content: Option<Content>) -> Meta {
+        Meta { name: self.name.clone(), id: self.id, created: self.created, options, start, content }
     }
 }

@@ -70,6 +70,8 @@ pub(super) struct State {
     pub(super) sealed_at: Option<Offset>,
     /// The digest of the sealed log's records, if it is known.
     pub(super) digest: Option<Digest>,
+    /// The first record and its time, as last read. Otherwise each list of channels would open the file, and keep the log from being idle.
+    pub(super) first_time: Option<(Offset, Timestamp)>,
     /// The time of the newest written record.
     pub(super) written_time: Timestamp,
     /// That of the newest durable record, or an earlier one.
@@ -121,6 +123,7 @@ pub(super) struct Opened {
     pub(super) digest: Option<Digest>,
     pub(super) created_before: Option<Timestamp>,
     pub(super) is_partition: bool,
+    pub(super) has_own_epoch: bool,
 }
 
 impl State {
@@ -141,6 +144,7 @@ impl State {
             sync_wanted: Offset::ZERO,
             sealed_at,
             digest: opened.digest.filter(|_| opened.is_sealed),
+            first_time: None,
             written_time: opened.times.newest(),
             durable_time: opened.times.newest(),
             segments: opened.segments,
@@ -151,7 +155,7 @@ impl State {
             refusal: sealed_at.map(Refusal::Sealed),
             is_closing: false,
             epochs: opened.epochs,
-            has_own_epoch: false,
+            has_own_epoch: opened.has_own_epoch,
             created_before: opened.created_before,
             claims: Claims::new(opened.producers),
             durability: opened.durability,

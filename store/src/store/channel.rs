@@ -10,7 +10,7 @@ use netchan_proto::{ChannelName, LogId, Offset, Partitions};
 use super::creation_order::CreationOrder;
 use super::{Store, directory};
 use crate::disk::Disk;
-use crate::log::{CloseNote, Log, size_limits};
+use crate::log::{CloseNote, IdleLog, Log, Past, Reading, size_limits};
 use crate::meta::{self, Meta};
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError};
@@ -39,6 +39,12 @@ pub(super) struct Slot {
     pub(super) meta: Meta,
     /// The log, while it is open.
     pub(super) log: Option<Log>,
+    /// Takes its place once it was closed for being idle.
+    pub(super) idle: Option<Box<IdleLog>>,
+    /// The log was asked for since its last deadline.
+    pub(super) was_used: bool,
+    /// Somebody has got the log. An opening for retention does not count, so the first caller still sets the options.
+    was_returned: bool,
     pub(super) is_deleted: bool,
     /// A deletion failed when it may have been done: it must be finished before anything else.
     pub(super) must_delete: bool,
@@ -55,6 +61,9 @@ impl Channel {
             slot: Mutex::new(Slot {
                 meta,
                 log: None,
+                idle: None,
+                was_used: false,
+                was_returned: false,
                 is_deleted: false,
                 must_delete: false,
                 durable: Offset::ZERO,
@@ -70,10 +79,11 @@ impl Channel {
     pub(super) fn size(&self, disk: &dyn Disk) -> (bool, u64) {
         let Ok(slot) = self.slot.try_lock() else { return (false, self.bytes.load(Ordering::Relaxed)) };
         let known = self.bytes.load(Ordering::Relaxed);
-        let bytes = match &slot.log {
-            Some(log) => log.0.bytes(),
-            None if known > 0 => known,
-            None => directory::bytes(disk, slot.meta.id),
+        let bytes = match (&slot.log, &slot.idle) {
+            (Some(log), _) => log.0.bytes(),
+            (None, Some(idle)) => idle.info.bytes,
+            _ if known > 0 => known,
+            _ => directory::bytes(disk, slot.meta.id),
         };
         self.bytes.store(bytes, Ordering::Relaxed);
         (slot.log.is_some(), bytes)
@@ -82,7 +92,7 @@ impl Channel {
 
 impl Store {
     /// Opens the channel's log, and creates the channel if it does not exist. `options` apply to a new channel, and to the first opening
-    /// of its log since the store was opened, which saves them. A log that is open keeps its options. A log that has failed is opened
+    /// of its log since the store was opened, which saves them. Later calls leave them as they are. A log that has failed is opened
     /// again. For a partition, all missing partitions are created. Blocks on the disk.
     ///
     /// # Errors
@@ -171,7 +181,7 @@ impl Store {
         Ok(())
     }
 
-    /// The channel's log, if it is open already. Never blocks.
+    /// The channel's log, if it is open already. An idle log without handles closes by itself. Never blocks.
     pub fn get_open(&self, name: &ChannelName) -> Option<Log> {
         let channel = locked(&self.0.channels).by_name.get(name).cloned()?;
         let slot = channel.slot.try_lock().ok()?;
@@ -191,34 +201,47 @@ impl Store {
         if options.is_some() && self.0.env.is_read_only {
             return Err(meta::read_only(&directory::path(slot.meta.id)));
         }
+        slot.was_used = true;
         if let Some(log) = &slot.log {
-            if !log.0.is_poisoned() {
+            if log.0.is_poisoned() {
+                tracing::info!(channel = %slot.meta.name, "opening a log again that had failed");
+            } else if options.is_some() && !slot.was_returned {
+                log.0.close();
+            } else {
+                slot.was_returned = true;
                 return Ok(log.clone());
             }
             slot.durable = slot.durable.max(log.durable());
             // The log may have changed its settings since it was opened.
             slot.meta =
                 directory::meta(&*self.0.env.disk, slot.meta.id)?.unwrap_or_else(|| slot.meta.clone());
-            tracing::info!(channel = %slot.meta.name, "opening a log again that had failed");
         }
         slot.log = None;
-        let note = self.close_note(slot.meta.id).unwrap_or_default();
-        let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
         let is_new = !channel.exists();
         if is_new {
             self.create_directory(slot)?;
-        } else if let Some(options) = options {
+        } else if let Some(options) = options.filter(|_| slot.idle.is_none() || !slot.was_returned) {
             self.save_options(slot, options)?;
         }
         let dir = directory::path(slot.meta.id);
-        let opened = crate::log::open(&self.0.env, &dir, &slot.meta, closed).map(Log);
+        let opened = self.load(slot, None);
+        slot.was_returned |= opened.is_ok();
         if is_new {
             // Also if its log cannot be opened for now: the channel's directory is durable.
             tracing::info!(channel = %slot.meta.name, path = dir, "created a channel");
             self.announce(channel, &slot.meta);
         }
-        let log = opened?;
-        slot.log = Some(log.clone());
+        opened
+    }
+
+    /// Opens the log from its files. `clock` is as in [`Past`].
+    pub(super) fn load(&self, slot: &mut Slot, clock: Option<Reading>) -> Result<Log, StoreError> {
+        let (env, meta) = (&self.0.env, &slot.meta);
+        let note = self.close_note(meta.id).unwrap_or_default();
+        let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
+        let past = Past { closed, idle: slot.idle.as_deref(), clock };
+        let log = Log(crate::log::open(env, &directory::path(meta.id), meta, past)?);
+        (slot.log, slot.idle) = (Some(log.clone()), None);
         Ok(log)
     }
 
@@ -296,6 +319,7 @@ impl Store {
         // These go by the name, so they come before it is free for another channel.
         self.0.state.set_channel(name, false);
         self.0.env.pins.forget(name);
+        self.0.env.committer.remove_deadline(name);
         let mut channels = locked(&self.0.channels);
         channels.by_name.remove(name);
         channels.created.remove(id);

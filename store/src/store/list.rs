@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::Counter;
 use netchan_proto::{ChannelName, LogInfo};
@@ -54,6 +55,15 @@ impl Store {
         let mut slot = locked(&channel.slot);
         if slot.is_deleted || slot.must_delete || !channel.exists() {
             return Ok(None);
+        }
+        if let Some(idle) = &slot.idle {
+            return Ok(Some(idle.info.clone()));
+        }
+        // A list is no use of a log: monitoring would keep all of them open.
+        if let Some(log) =
+            slot.log.as_ref().filter(|log| !log.0.is_poisoned() && !self.0.is_closed.load(Ordering::Acquire))
+        {
+            return Ok(Some(log.info()));
         }
         if slot.log.is_none()
             && let Some(closed) = self.close_note(slot.meta.id)

@@ -14,6 +14,7 @@
 //! | `directory`, `identity` | the files and directories, and the identities in them |
 //! | `creation_order` | channels in the order of their creation |
 //! | `channel`, `partitions` | creates, opens and deletes channels |
+//! | `upkeep` | closes idle logs, and opens others for retention by age |
 //! | `list`, `watch` | lists channels; waits for new ones |
 //! | `settings` | a channel's settings, read beside a store |
 //! | `ahead` | channels whose times are ahead of the clock, read beside a store |
@@ -33,7 +34,7 @@ use crate::log::cache::LogCache;
 use crate::log::committer::Committer;
 use crate::log::open_files::FewFiles;
 use crate::log::pins::RetentionPins;
-use crate::log::{CloseNote, Env};
+use crate::log::{CloseNote, Env, Reading};
 use crate::meta::failed;
 use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
@@ -47,6 +48,7 @@ pub(crate) mod identity;
 mod list;
 mod partitions;
 pub(crate) mod settings;
+mod upkeep;
 mod watch;
 
 use channel::{Channel, Channels};
@@ -76,6 +78,8 @@ pub struct Store(Arc<Inner>);
 struct Inner {
     env: Arc<Env>,
     node: NodeId,
+    /// The clock when the store was opened.
+    opened: Reading,
     state: StateLog,
     cursors: Cursors,
     channels: Mutex<Channels>,
@@ -146,6 +150,7 @@ impl Store {
             node => node?,
         };
         let now = options.clock.now();
+        let opened = Reading::after(now, &*options.clock);
         let state_meta = directory::state_meta(&*disk, &mut identities, now)?;
         let mut metas = directory::channels(&*disk)?;
         partitions::restore_counts(&*disk, &mut metas)?;
@@ -174,16 +179,21 @@ impl Store {
         tracing::info!(disk = ?env.disk, %node, channels = metas.len(), "opened the data directory");
         let created = metas.iter().map(|meta| (meta.name.clone(), meta.id)).collect();
         let by_name = metas.into_iter().map(|meta| (meta.name.clone(), Channel::new(meta, true))).collect();
-        Ok(Store(Arc::new(Inner {
+        let store = Store(Arc::new(Inner {
             env,
             node,
+            opened,
             cursors: Cursors::new(&state),
             state,
             channels: Mutex::new(Channels { by_name, created, ..Channels::default() }),
             identities: Mutex::new(identities),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),
-        })))
+        }));
+        if !is_read_only && !renews {
+            store.start_upkeep(now);
+        }
+        Ok(store)
     }
 
     /// The node's identity, which was created when the directory was first opened.

@@ -12,7 +12,8 @@ use netchan_store::{AppendError, Log, LogError, LogOptions, Store, StoreOptions,
 
 /// Long enough without use for everything to rest.
 fn rest(store: &Store) {
-    for _ in 0..3 {
+    // The state log rests last, after it has noted where the others end.
+    for _ in 0..6 {
         commit(store);
     }
 }

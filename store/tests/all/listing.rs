@@ -20,7 +20,8 @@ const SHAPES: [(&str, u64, bool); 7] = [
 fn fill(log: &Log, store: &Store, records: u64) {
     for n in 0..records {
         append(log, &format!("{n} {}", "x".repeat(100)));
-        commit(store);
+        // No time passes, so no idle log closes.
+        store.run_commits(netchan_proto::Timestamp(0));
     }
 }
 

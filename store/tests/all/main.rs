@@ -59,6 +59,7 @@ mod seal_digest;
 mod sim_disk;
 mod state_log;
 mod truncation;
+mod upkeep;
 mod verify;
 mod visibility;
 mod volumes;

@@ -49,7 +49,7 @@ fn what_is_told_of_a_sealed_log_is_the_same_after_it_was_opened_again() {
     let told = store.list(None, "", 9);
     assert!(told.len() == 4 && told.iter().all(|info| info.sealed) && told[2].segments > 1, "{told:?}");
     for (info, (records, _)) in told.iter().map(|info| {
-        let log = store.get_open(&info.name).unwrap();
+        let log = store.open_existing(&info.name).unwrap().unwrap();
         (info, read_from(&log, log.first(), 1 << 20))
     }) {
         let last = records.last().map_or(netchan_proto::Timestamp::MIN, |record| record.timestamp);

@@ -1,0 +1,90 @@
+//! The work that is due at a channel's deadline: closes its log if that is idle, or opens it for retention by age.
+//!
+//! Every open log has a deadline. A closed one has a deadline only while records of it will become too old.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::{ChannelName, Timestamp};
+
+use super::channel::{Channel, Slot};
+use super::{Store, close_note_key};
+use crate::log::Log;
+use crate::sync::locked;
+
+/// An idle log that cannot be closed is looked at again after this many idle times.
+const RETRY_FACTOR: u32 = 6;
+
+impl Store {
+    /// Gives the channels with a maximum age their first deadlines. A program that ends within the idle time opens none of them.
+    pub(super) fn start_upkeep(&self, now: Timestamp) {
+        let store = Arc::downgrade(&self.0);
+        self.0.env.committer.on_deadline(move |name, now| {
+            if let Some(store) = store.upgrade() {
+                Store(store).on_deadline(name, now);
+            }
+        });
+        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        for channel in channels {
+            let meta = &locked(&channel.slot).meta;
+            let Some(age) = meta.options.retention.max_age else { continue };
+            // Nothing is due before the first segment has half that age. A time in the future says nothing.
+            let left = if meta.created > now {
+                Duration::ZERO
+            } else {
+                (age / 2).saturating_sub(now.since(meta.created))
+            };
+            self.0.env.committer.set_deadline(&meta.name, now, left.max(self.0.env.options.idle_after));
+        }
+    }
+
+    fn on_deadline(&self, name: &ChannelName, now: Timestamp) {
+        let Some(channel) = locked(&self.0.channels).by_name.get(name).cloned() else { return };
+        // The holder of the lock may take long, and is using the channel anyway.
+        let Ok(mut slot) = channel.slot.try_lock() else {
+            return self.0.env.committer.set_deadline(name, now, self.0.env.options.idle_after);
+        };
+        if channel.exists() && !slot.must_delete {
+            match self.maintain(&channel, &mut slot, now) {
+                Some(after) => self.0.env.committer.set_deadline(name, now, after),
+                None => self.0.env.committer.remove_deadline(name),
+            }
+        }
+    }
+
+    /// Returns the time until the channel's next deadline.
+    fn maintain(&self, channel: &Channel, slot: &mut Slot, now: Timestamp) -> Option<Duration> {
+        let idle_after = self.0.env.options.idle_after;
+        let retry = Some(idle_after.saturating_mul(RETRY_FACTOR));
+        match &slot.log {
+            Some(log) if std::mem::take(&mut slot.was_used) || log.0.is_cached() => return Some(idle_after),
+            Some(_) => {}
+            None if slot.meta.options.retention.max_age.is_none() => return None,
+            None => {
+                if let Err(error) = self.load(slot, Some(self.0.opened)) {
+                    tracing::warn!(channel = %slot.meta.name, %error, "cannot open a log to delete its old records");
+                    return retry;
+                }
+            }
+        }
+        let log = slot.log.as_ref()?;
+        // Handles come from the slot. If there is none now, nobody can append after the checkpoint.
+        let is_shared = Arc::strong_count(&log.0) > 1;
+        if !self.checkpoint(log, now) || is_shared {
+            return retry;
+        }
+        let Some((meta, idle)) = log.close_idle(now) else { return retry };
+        tracing::debug!(channel = %meta.name, "closed an idle log");
+        let trim_in = idle.trim_in;
+        (slot.meta, slot.log, slot.idle) = (meta, None, Some(Box::new(idle)));
+        trim_in
+    }
+
+    /// Notes where an idle log ends, so that it can be listed without recovery after a kill. Returns false if it is not idle after all.
+    fn checkpoint(&self, log: &Log, now: Timestamp) -> bool {
+        log.0.checkpoint(now).is_some_and(|note| {
+            self.close_note(log.id()) == Some(note)
+                || self.0.state.put_hint(&close_note_key(log.id()), &note.encode()).is_ok()
+        })
+    }
+}
