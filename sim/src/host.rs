@@ -564,16 +564,13 @@ impl Host {
     /// Runs the committer with a disk that may fail. Returns whether there was any work.
     fn run_commits(&mut self, env: &Env) -> bool {
         let Some(process) = &self.process else { return false };
-        match self.failing {
-            Some(DiskFailure::Sync(number)) => self.disk.fail_sync(number),
-            Some(DiskFailure::Write(number)) => self.disk.fail_write(number),
-            None => {}
-        }
+        self.process_disk.iter().for_each(|disk| disk.fail_in_channels(self.failing));
         // Only watched here, because elsewhere the log may hold its own lock while it writes.
         let watched = process.log.clone().filter(|log| log.durability() == Durability::Sync);
         self.watch(watched);
         let did = process.store.run_commits(netchan_store::Clock::now(&*env.clock));
         self.watch(None);
+        self.process_disk.iter().for_each(|disk| disk.fail_in_channels(None));
         self.disk.fail_sync(u64::MAX);
         self.disk.fail_write(u64::MAX);
         did

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use netchan_store::Log;
 use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
 
+use crate::workload::DiskFailure;
+
 /// The disk of one process.
 #[derive(Clone, Debug)]
 pub struct ProcessDisk {
@@ -27,6 +29,8 @@ struct Life {
     visible: AtomicU64,
     /// A visible end that was too high before the following sync.
     seen_early: AtomicU64,
+    /// Its number counts down.
+    failure: Mutex<Option<DiskFailure>>,
 }
 
 /// More operations than any run has.
@@ -91,6 +95,11 @@ impl ProcessDisk {
         Some(self.life.seen_early.load(Relaxed)).filter(|end| *end > 0)
     }
 
+    /// Lets a write or sync of a channel fail. The state log is spared, since only a restart opens it again.
+    pub(crate) fn fail_in_channels(&self, failure: Option<DiskFailure>) {
+        *self.life.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+    }
+
     /// Returns true once the process has ended.
     pub fn is_dead(&self) -> bool {
         self.life.left.load(Relaxed) == 0
@@ -116,7 +125,8 @@ impl Disk for ProcessDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         if how == Open::CreateNew { self.life.spend() } else { self.life.check() }?;
         let file = self.disk.open(path, how)?;
-        Ok(Arc::new(MortalFile { file, life: Arc::clone(&self.life) }))
+        let failing_disk = path.starts_with("channels/").then(|| self.disk.clone());
+        Ok(Arc::new(MortalFile { file, failing_disk, life: Arc::clone(&self.life) }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -153,7 +163,25 @@ impl Disk for ProcessDisk {
 #[derive(Debug)]
 struct MortalFile {
     file: Arc<dyn DiskFile>,
+    failing_disk: Option<SimDisk>,
     life: Arc<Life>,
+}
+
+impl MortalFile {
+    /// Counts a sync or a write, and has it fail if its number has come.
+    fn count(&self, is_sync: bool) {
+        let Some(disk) = &self.failing_disk else { return };
+        let mut failure = self.life.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let (left, fail): (_, fn(&SimDisk, u64)) = match (&mut *failure, is_sync) {
+            (Some(DiskFailure::Sync(left)), true) => (left, SimDisk::fail_sync),
+            (Some(DiskFailure::Write(left)), false) => (left, SimDisk::fail_write),
+            _ => return,
+        };
+        if *left == 1 {
+            fail(disk, 1);
+        }
+        *left = left.saturating_sub(1);
+    }
 }
 
 impl DiskFile for MortalFile {
@@ -170,6 +198,7 @@ impl DiskFile for MortalFile {
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         self.life.on_write();
         self.life.spend()?;
+        self.count(false);
         self.file.write_all_at(parts, at)
     }
 
@@ -186,6 +215,7 @@ impl DiskFile for MortalFile {
     fn sync(&self) -> io::Result<()> {
         self.life.on_sync();
         self.life.spend()?;
+        self.count(true);
         self.file.sync()
     }
 
