@@ -105,12 +105,12 @@ impl Cursors {
     /// The start of a new cursor in `log` whose receiver asks for `start`.
     ///
     /// A receiver learns from its other cursors that it has run before. If it may have failed to find them, a channel that was created
-    /// since is read from offset 0, so that none of its records is skipped.
+    /// since is read from offset 0, so that none of its records is skipped. Only a receiver `by_pattern` has to search for them.
     #[must_use]
-    pub fn start_of_new(&self, log: &Log, name: &CursorName, start: Start) -> Start {
+    pub fn start_of_new(&self, log: &Log, name: &CursorName, start: Start, by_pattern: bool) -> Start {
         // A receiver that has waited for its node sends `Ago` in place of `Latest`.
         let is_relative = matches!(start, Start::Earliest | Start::Latest | Start::Last(_) | Start::Ago(_));
-        let first_use = self.state.read(|values| values.hidden_first_use(name));
+        let first_use = self.state.read(|values| values.hidden_first_use(name, by_pattern));
         if is_relative && first_use.is_some_and(|first| first <= log.0.created) { Start::ZERO } else { start }
     }
 

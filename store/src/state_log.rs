@@ -35,7 +35,7 @@ const CHUNK: usize = 1 << 20;
 /// The log is compacted once this many times the size of the current values was written.
 const COMPACT_FACTOR: usize = 4;
 /// Keys that a compaction copies at a time. Changes wait meanwhile.
-const COMPACT_SLICE: usize = 4096;
+const COMPACT_SLICE: usize = 8192;
 
 /// Begins the key of all that is kept for producers. The id of their log follows.
 pub(crate) const NOTE: &[u8] = b"note/";
@@ -213,10 +213,9 @@ impl StateLog {
         self.put_all([(key, Some(value))])
     }
 
-    /// Sets a key that a crash may lose, and leaves the sync to the committer.
+    /// Sets a key that a crash may lose, and leaves the sync to the committer. Call [`compact_if_due`](Self::compact_if_due) later.
     pub(crate) fn put_hint(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        self.set(&mut locked(&self.table), key, Some(value))?;
-        self.compact_if_due()
+        self.set(&mut locked(&self.table), key, Some(value))
     }
 
     /// Removes `key` durably. Blocks on the disk.
@@ -304,7 +303,7 @@ impl StateLog {
         Ok(())
     }
 
-    fn compact_if_due(&self) -> Result<(), StoreError> {
+    pub(crate) fn compact_if_due(&self) -> Result<(), StoreError> {
         let mut table = locked(&self.table);
         let (keys, bytes, before) = (table.values.len(), table.live, table.written);
         if table.is_compacting || before <= table_sizes().state_log.max(bytes * COMPACT_FACTOR) {

@@ -1,7 +1,7 @@
 //! Limits on what the peers of a node may use.
 
 use clap::Args;
-use netchan::Limits;
+use netchan::{Limits, NodeBuilder};
 
 use super::units::size;
 
@@ -32,10 +32,14 @@ pub(crate) struct PeerLimits {
     max_disk_jobs: Option<usize>,
     /// Keep at most this many cursors and groups in all channels [default: 1048576]
     #[arg(long, value_name = "N", env = "NETCHAN_MAX_CURSORS", value_parser = count, hide_short_help = true)]
-    pub(crate) max_cursors: Option<usize>,
+    max_cursors: Option<usize>,
 }
 
 impl PeerLimits {
+    pub(crate) fn apply_to(&self, builder: NodeBuilder) -> NodeBuilder {
+        self.max_cursors.into_iter().fold(builder.limits(self.limits()), NodeBuilder::max_cursors)
+    }
+
     /// The limits, with the defaults for those that are not set.
     pub(crate) fn limits(&self) -> Limits {
         let default = Limits::default();

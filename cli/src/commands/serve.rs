@@ -267,7 +267,7 @@ async fn serve_stdio(args: &args::Serve) -> Result<Exit> {
         || closed::stdout().is_ok_and(|stdout| closed::has_no_reader(&stdout, Some(&Timespec::default())));
     let socket = home.data_dir()?.join("socket");
     for _ in 0..MAX_TRIES {
-        match home.here(false)?.created(created(args)).limits(args.listen.peers.limits()).start().await {
+        match args.listen.peers.apply_to(home.here(false)?.created(created(args))).start().await {
             Ok(node) => {
                 let served = node.serve_stream(join(stdin(), stdout()), Side::Listener).await;
                 node.shutdown(SHUTDOWN).await?;

@@ -107,8 +107,7 @@ pub(crate) async fn start_with(
     let builder =
         home.here_with(true, &listen.grant)?.insecure(listen.insecure).require_tls(listen.require_tls);
     let builder = builder.standby(created.is_some()).created(created.unwrap_or_default());
-    let builder = builder.limits(listen.peers.limits());
-    let builder = listen.peers.max_cursors.into_iter().fold(builder, NodeBuilder::max_cursors);
+    let builder = listen.peers.apply_to(builder);
     let builder = bucket.into_iter().fold(builder, NodeBuilder::bucket);
     let builder = match listen.listen.as_deref() {
         Some("none") => builder,

@@ -76,9 +76,13 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    fn limit_cursors(&self, store: &Store) {
+    fn apply_to(&self, store: &Store) {
         if let Some(limit) = self.max_cursors {
             store.cursors().set_limit(limit);
+        }
+        // Any other node is a visitor like `netchan recv`, and its directory may be a backup.
+        if !self.shared || self.standby || self.listen.is_some() || self.bucket.is_some() {
+            store.trim_unopened();
         }
     }
 }
@@ -323,7 +327,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
-        store.iter().for_each(|store| self.settings.limit_cursors(store));
+        store.iter().for_each(|store| self.settings.apply_to(store));
         NodeCore::with(
             Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
             Arc::clone(&self.tokens),

@@ -9,14 +9,19 @@ use netchan_store::{CursorError, Log, LogError, Store, StoreError};
 use super::error_frame::error_frame;
 
 /// Takes a cursor over, and creates it if the peer asked for that and there is none.
-pub(super) fn take(store: &Store, take: &CursorTake, now: Timestamp) -> Result<CursorInfo, ErrorFrame> {
+pub(super) fn take(
+    store: &Store,
+    take: &CursorTake,
+    by_pattern: bool,
+    now: Timestamp,
+) -> Result<CursorInfo, ErrorFrame> {
     let (cursors, key) = (store.cursors(), &take.key);
     let mine = (take.mine != 0).then_some(take.mine);
     let taken = match cursors.take(key, mine, None, now) {
         Err(CursorError::NoCursor(_)) if take.make && mine.is_none() => {
             let position = match store.open_existing(&key.channel).map_err(error_frame)? {
                 Some(log) => {
-                    let start = cursors.start_of_new(&log, &key.cursor, take.start);
+                    let start = cursors.start_of_new(&log, &key.cursor, take.start, by_pattern);
                     cursors.resolve(&log, &start).map_err(|error| cursor_error_frame(error.into()))?
                 }
                 None if take.wait => Positions::default(),

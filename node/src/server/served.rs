@@ -357,7 +357,9 @@ impl Served {
                 (id, publisher(publishers, id).map(|it| it.on_append(append, shared)))
             }
             Event::PublishCloseRequest(id) => (id, publisher(publishers, id).map(PublishStream::on_close)),
-            Event::Request(id, request) => return requests::start(shared, id, request),
+            Event::Request(id, request) => {
+                return requests::start(shared, id, request, !self.watchers.is_empty());
+            }
             Event::Received(id, end) => (id, readers.wake(id).map(|it| it.on_received(end, shared))),
             Event::WatchRequest(id, watch) => {
                 shared.stats.requests.add(1);

@@ -70,7 +70,7 @@ impl LogCore {
         (is_evicted && writer.is_clean(&state)).then_some(note)
     }
 
-    /// The time until the newest segment is to be closed for its age, or the oldest to be removed. Zero if that is overdue.
+    /// The time until the newest segment is to be closed for its age, or the oldest to be removed. Zero if that is overdue or unknown.
     fn time_until_trim(&self, writer: &Writer, now: Timestamp) -> Option<Duration> {
         let retention = &writer.options.retention;
         let age = retention.max_age?;
@@ -78,6 +78,9 @@ impl LogCore {
             let state = locked(&self.state);
             (state.segments.clone(), state.sealed_at.is_some())
         };
+        if segments.get(1).is_some_and(|second| second.head(&*self.env.disk).is_err()) {
+            return Some(Duration::ZERO);
+        }
         let can_roll = !is_sealed && writer.pos > writer.data_start;
         let roll = can_roll.then(|| writer.created.plus_nanos(nanos(age / 2)).since(now));
         let sent = self
@@ -105,7 +108,9 @@ impl Log {
         }
         let (trim_in, info) = (log.time_until_trim(&writer, now), self.info());
         let state = locked(&log.state);
-        if trim_in == Some(Duration::ZERO) || !writer.is_clean(&state) {
+        // A failed read, as from a bucket that is away, must not be remembered.
+        let is_unread = info.first < info.next && info.first_time == Timestamp::MIN;
+        if is_unread || trim_in == Some(Duration::ZERO) || !writer.is_clean(&state) {
             return None;
         }
         // A timer may still hold this log when the next one is open.

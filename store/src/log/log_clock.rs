@@ -60,6 +60,14 @@ impl Reading {
         Reading::after(clock.now(), clock)
     }
 
+    /// Returns true if the clock has been set back since this reading.
+    pub(crate) fn is_ahead_of(self, clock: &dyn Clock) -> bool {
+        let now = Reading::new(clock);
+        let passed =
+            now.steady.zip(self.steady).map_or(Duration::ZERO, |(now, then)| now.saturating_sub(then));
+        now.clock.plus_nanos(TOLERANCE).since(self.clock) <= passed
+    }
+
     /// Reads the steady clock too. `now` was just read, and is read again unless that was at the same moment.
     pub(crate) fn after(mut now: Timestamp, clock: &dyn Clock) -> Reading {
         let mut steady = clock.steady();

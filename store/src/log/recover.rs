@@ -139,8 +139,10 @@ impl Recovery<'_> {
     }
 
     fn times(&self, end: &LogEnd) -> LogClock {
-        if let Some(idle) = self.idle(end).filter(|idle| idle.times.newest() == end.last_time) {
-            return idle.times.clone();
+        if let Some(idle) = self.idle(end) {
+            let mut times = idle.times.clone();
+            times.tick_to(end.last_time); // a seal has a time too, but is no record
+            return times;
         }
         let is_partition = partition_count(&self.meta.options).is_some();
         let mut times = LogClock::new(end.last_time, self.clock_changes.clone(), is_partition);

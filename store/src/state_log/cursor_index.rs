@@ -124,13 +124,14 @@ impl Values<'_> {
         FirstUse::decode(&key, self.get(&key)?)
     }
 
-    /// The time when `name` was first used, if a receiver may not find its cursors: some were dropped, or there are more than an
-    /// earlier release lists.
-    pub(crate) fn hidden_first_use(&self, name: &CursorName) -> Option<Timestamp> {
+    /// The time when `name` was first used, if a receiver may not find its cursors: some were dropped, or it `lists` them, and
+    /// there are more than an earlier release does.
+    pub(crate) fn hidden_first_use(&self, name: &CursorName, lists: bool) -> Option<Timestamp> {
         let index = self.cursor_index();
         let dropped = self.stored_first_use(name).map(|first_use| first_use.created);
         let kept = index.names.get(name).map(|(_, first)| *first);
-        let is_hidden = dropped.is_some() || index.living + index.orphans() > table_sizes().orphans;
+        let is_hidden =
+            dropped.is_some() || (lists && index.living + index.orphans() > table_sizes().orphans);
         dropped.into_iter().chain(kept).min().filter(|_| is_hidden)
     }
 
@@ -148,7 +149,7 @@ impl Values<'_> {
         }
         let Orphan { key, moved, .. } = index.orphans.first().filter(|_| index.orphans() > most)?;
         let moved = self.stored_first_use(&key.cursor).map_or(*moved, |earlier| earlier.moved.max(*moved));
-        let first_use = FirstUse { created: self.hidden_first_use(&key.cursor)?, moved };
+        let first_use = FirstUse { created: self.hidden_first_use(&key.cursor, true)?, moved };
         tracing::debug!(channel = %key.channel, cursor = %key.cursor, "dropping a cursor without a channel");
         // A power cut can keep the first change without the second.
         Some(vec![(FirstUse::key(&key.cursor), Some(first_use.encode())), (entry::key_of(key), None)])

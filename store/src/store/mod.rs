@@ -191,7 +191,7 @@ impl Store {
             closing: Mutex::default(),
         }));
         if !is_read_only && !renews {
-            store.start_upkeep(now);
+            store.start_upkeep();
         }
         Ok(store)
     }

@@ -16,17 +16,23 @@ use crate::sync::locked;
 const RETRY_FACTOR: u32 = 6;
 
 impl Store {
-    /// Gives the channels with a maximum age their first deadlines. A program that ends within the idle time opens none of them.
-    pub(super) fn start_upkeep(&self, now: Timestamp) {
+    pub(super) fn start_upkeep(&self) {
         let store = Arc::downgrade(&self.0);
         self.0.env.committer.on_deadline(move |name, now| {
             if let Some(store) = store.upgrade() {
                 Store(store).on_deadline(name, now);
             }
         });
+    }
+
+    /// From now on, applies the maximum age also to the channels that nobody has opened. A program that only looks into a directory,
+    /// which may be a backup, should not call it. The first logs are opened after [`idle_after`](crate::StoreOptions::idle_after).
+    pub fn trim_unopened(&self) {
+        let now = self.0.env.options.clock.now();
         let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
         for channel in channels {
-            let meta = &locked(&channel.slot).meta;
+            // A log that is or was open has its deadline.
+            let Slot { meta, log: None, idle: None, .. } = &*locked(&channel.slot) else { continue };
             let Some(age) = meta.options.retention.max_age else { continue };
             // Nothing is due before the first segment has half that age. A time in the future says nothing.
             let left = if meta.created > now {
@@ -45,15 +51,19 @@ impl Store {
             return self.0.env.committer.set_deadline(name, now, self.0.env.options.idle_after);
         };
         if channel.exists() && !slot.must_delete {
-            match self.maintain(&channel, &mut slot, now) {
+            match self.maintain(&mut slot, now) {
                 Some(after) => self.0.env.committer.set_deadline(name, now, after),
                 None => self.0.env.committer.remove_deadline(name),
             }
         }
+        drop(slot);
+        if let Err(error) = self.0.state.compact_if_due() {
+            tracing::debug!(%error, "cannot compact the state log");
+        }
     }
 
     /// Returns the time until the channel's next deadline.
-    fn maintain(&self, channel: &Channel, slot: &mut Slot, now: Timestamp) -> Option<Duration> {
+    fn maintain(&self, slot: &mut Slot, now: Timestamp) -> Option<Duration> {
         let idle_after = self.0.env.options.idle_after;
         let retry = Some(idle_after.saturating_mul(RETRY_FACTOR));
         match &slot.log {
@@ -61,7 +71,10 @@ impl Store {
             Some(_) => {}
             None if slot.meta.options.retention.max_age.is_none() => return None,
             None => {
-                if let Err(error) = self.load(slot, Some(self.0.opened)) {
+                // A clock that was ahead at the start would make the records too old.
+                let clock =
+                    Some(self.0.opened).filter(|opened| !opened.is_ahead_of(&*self.0.env.options.clock));
+                if let Err(error) = self.load(slot, clock) {
                     tracing::warn!(channel = %slot.meta.name, %error, "cannot open a log to delete its old records");
                     return retry;
                 }

@@ -55,7 +55,7 @@ impl Scene {
     }
 
     fn start(&self, channel: &str, cursor: &str, asked: Start) -> Start {
-        self.store.cursors().start_of_new(&self.create(channel), &key(channel, cursor).cursor, asked)
+        self.store.cursors().start_of_new(&self.create(channel), &key(channel, cursor).cursor, asked, true)
     }
 }
 

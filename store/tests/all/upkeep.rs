@@ -49,7 +49,9 @@ impl Scene {
 
     fn killed(self) -> Scene {
         self.disk.kill();
-        Scene::on(self.disk, self.clocks)
+        let scene = Scene::on(self.disk, self.clocks);
+        scene.store.trim_unopened();
+        scene
     }
 
     fn pass(&self, seconds: i64) {
@@ -152,10 +154,51 @@ fn records_of_an_unused_channel_go_at_their_age_whatever_the_clock_is_set_to() {
         scene.clocks.error.store(error * SECOND, Ordering::Relaxed);
         scene.pass(HOUR - 70);
         assert!(scene.disk.contents(&path).is_some(), "too early: {restarts}, {error}");
-        scene.pass(80);
+        // A log that was never open cannot tell whether the clock was wrong before or is now, so its age starts again.
+        scene.pass(if restarts && error < 0 { HOUR } else { 80 });
         assert!(scene.disk.contents(&path).is_none(), "too late: {restarts}, {error}");
         assert!(!scene.is_open("a"));
     }
+}
+
+#[test]
+fn a_store_that_only_visits_a_directory_leaves_unopened_channels_alone() {
+    let scene = Scene::new();
+    scene.send("a", "x").set_retention(for_an_hour()).unwrap();
+    scene.store.close();
+    let scene = Scene::on(scene.disk, scene.clocks);
+    scene.pass(2 * HOUR);
+    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(0));
+}
+
+// NC-DSK-085
+#[test]
+fn a_clock_that_is_corrected_right_after_the_start_deletes_nothing() {
+    let scene = Scene::new();
+    scene.send("a", "x").set_retention(for_an_hour()).unwrap();
+    scene.clocks.error.store(8 * HOUR * SECOND, Ordering::Relaxed);
+    let scene = scene.killed();
+    scene.pass(5);
+    scene.clocks.error.store(0, Ordering::Relaxed);
+    scene.pass(HOUR - 60);
+    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(0));
+    scene.pass(120);
+    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(1));
+}
+
+// NC-DSK-085
+#[test]
+fn a_clock_that_is_set_forward_deletes_nothing_of_a_sealed_idle_log() {
+    let scene = Scene::new();
+    scene.pass(60);
+    scene.send("a", "x").set_retention(for_an_hour()).unwrap();
+    scene.pass(HOUR * 3 / 4);
+    scene.send("a", "y").seal().unwrap();
+    scene.pass(60);
+    scene.clocks.error.store(100 * HOUR * SECOND, Ordering::Relaxed);
+    scene.pass(60);
+    let info = &scene.store.list(None, "", 1)[0];
+    assert_eq!((info.first, info.segments), (Offset(0), 2));
 }
 
 #[test]

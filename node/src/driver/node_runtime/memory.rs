@@ -23,7 +23,7 @@ pub(super) fn open<Rt: Runtime>(runtime: &Rt, settings: &mut Settings) -> Result
     let options =
         StoreOptions { commit: Commit::Manual, clock: Arc::clone(&clock), ..settings.store.clone() };
     let store = Store::open(Arc::new(SimDisk::new(0)), options)?;
-    settings.limit_cursors(&store);
+    settings.apply_to(&store);
     (settings.node.store, settings.node.clock) = (Some(store.clone()), clock);
     let mut timer = runtime.timer();
     Ok(Rt::spawn(Box::pin(poll_fn(move |cx| {

@@ -262,7 +262,7 @@ fn cursors_are_listed_in_pages_and_limited_in_number() {
 #[ignore = "slow"]
 fn more_cursors_than_a_burst_of_pages_are_listed_and_make_no_receiver_skip_records() {
     let node = TestNode::new();
-    let mut link = node.link();
+    let mut link = Link::new(&node);
     take_early(&mut link, &key("z", "mine")).unwrap();
     let value = node.store.state().get(b"cursor/z\0mine").unwrap();
     let channels = 5 * MAX_CONTROL_RATE as usize * MAX_CURSORS / 1000;
@@ -281,6 +281,11 @@ fn more_cursors_than_a_burst_of_pages_are_listed_and_make_no_receiver_skip_recor
     assert_eq!(count, channels * 1000 + 1);
 
     node.fill(&node.log("younger"), 1, false);
+    let alone = take(&mut link, &key("younger", "n0"), Start::Latest, true, 0).unwrap();
+    assert_eq!(offset(&alone), Some(1));
+    link.peer
+        .watch(&netchan_proto::wire::Watch { pattern: netchan_proto::Pattern::new("y*").unwrap() })
+        .unwrap();
     let mut start =
         |cursor| offset(&take(&mut link, &key("younger", cursor), Start::Latest, true, 0).unwrap());
     assert_eq!((start("mine"), start("new")), (Some(0), Some(1)));
