@@ -21,6 +21,8 @@ pub use self::groups::{GroupState, StoredGroup};
 
 /// The key of the last generation given to any cursor.
 const LAST_GENERATION: &[u8] = b"store/cursors";
+/// Cursors that a list fetches at a time. Commits wait meanwhile.
+const LIST_SLICE: usize = 64;
 
 /// Why a cursor was not taken, moved or deleted. Nothing was changed, unless the disk failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -85,15 +87,29 @@ impl Cursors {
         after: Option<&CursorKey>,
         limit: usize,
     ) -> Vec<CursorInfo> {
+        self.collect(channel, after, limit, |cursor| Some(cursor.info))
+    }
+
+    /// As [`list`](Self::list), with the items that `select` makes of the cursors.
+    fn collect<T>(
+        &self,
+        channel: Option<&ChannelName>,
+        after: Option<&CursorKey>,
+        limit: usize,
+        select: impl Fn(StoredCursor) -> Option<T>,
+    ) -> Vec<T> {
         let prefix = channel.map_or_else(|| PREFIX.to_vec(), prefix_of);
-        let after = after.map(key_of);
-        self.state.read(|values| {
-            let entries = values.scan_after(&prefix, after.as_deref());
-            entries
-                .filter_map(|(key, value)| Some(decode(parse_key(key)?, value)?.info))
-                .take(limit)
-                .collect()
-        })
+        let (mut next, mut items) = (Some(after.map(key_of).unwrap_or_default()), Vec::new());
+        while let Some(after) = next.filter(|_| items.len() < limit) {
+            let slice: Vec<_> = self.state.read(|values| {
+                let entries = values.scan_after(&prefix, Some(&after)).take(LIST_SLICE);
+                entries.map(|(key, value)| (key.clone(), value.clone())).collect()
+            });
+            let found = slice.iter().filter_map(|(key, value)| select(decode(parse_key(key)?, value)?));
+            items.extend(found.take(limit - items.len()));
+            next = slice.last().map(|(key, _)| key.to_vec());
+        }
+        items
     }
 
     /// Sets how many cursors the existing channels may have together, until the store is closed. The default is

@@ -41,7 +41,7 @@ impl PeerLimits {
     }
 
     /// The limits, with the defaults for those that are not set.
-    pub(crate) fn limits(&self) -> Limits {
+    fn limits(&self) -> Limits {
         let default = Limits::default();
         Limits {
             connections: self.max_connections.unwrap_or(default.connections),

@@ -7,13 +7,11 @@ use netchan_proto::{ChannelName, Epoch, Offset, Position, Start, Timestamp};
 
 use super::{CursorError, Cursors, changes, find, last_generation, new_cursor, next_generation};
 use crate::LogError;
-use crate::cursor_entry::{self as entry, PREFIX, encode, key_of, parse_key, prefix_of};
+use crate::cursor_entry::{self as entry, encode, key_of, parse_key, prefix_of};
 use crate::log::Log;
 
 /// Bytes before the group's own state: the epoch and the offset up to which it has looked at the log.
 const PREFIX_LEN: usize = 12;
-/// Cursors that are searched for groups at a time. Commits wait meanwhile.
-const SEARCH_SLICE: usize = 256;
 
 /// A group as it was stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,24 +95,10 @@ impl Cursors {
         after: Option<&CursorKey>,
         limit: usize,
     ) -> Vec<(CursorKey, Position, Vec<u8>)> {
-        let prefix = channel.map_or_else(|| PREFIX.to_vec(), prefix_of);
-        let (mut after, mut groups) = (after.map(key_of), Vec::new());
-        while groups.len() < limit {
-            after = self.state.read(|values| {
-                let slice: Vec<_> = values.scan_after(&prefix, after.as_deref()).take(SEARCH_SLICE).collect();
-                let found = slice.iter().filter_map(|(key, value)| {
-                    let cursor = entry::decode(parse_key(key)?, value)?;
-                    let position = cursor.info.position.only()?;
-                    Some((cursor.info.key, position, cursor.group.get(PREFIX_LEN..)?.to_vec()))
-                });
-                groups.extend(found.take(limit - groups.len()));
-                slice.last().map(|(key, _)| key.to_vec())
-            });
-            if after.is_none() {
-                break;
-            }
-        }
-        groups
+        self.collect(channel, after, limit, |cursor| {
+            let position = cursor.info.position.only()?;
+            Some((cursor.info.key, position, cursor.group.get(PREFIX_LEN..)?.to_vec()))
+        })
     }
 
     /// Whether all groups of a channel have finished all records before `end`. A position in another log is that of a channel that was
