@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::bridge::Shop;
 use crate::program::{TestDir, assert_same, wait_until};
 
 #[test]
@@ -37,6 +38,12 @@ fn serve_has_its_port_back_each_time_and_each_record_is_in_the_bucket_once() {
         &format!("copy piped {hub}/pushed/ --follow --append"),
     ]
     .map(|command| dir.spawn(command));
+    let shop = Shop::open();
+    let _bridges = shop.as_ref().map(|shop| {
+        let subject = shop.server.url() + "/shop.a";
+        [format!("piped {subject}"), format!("{subject} bridged")]
+            .map(|route| dir.spawn(&format!("bridge {route} --stream SHOP")))
+    });
     let [(_piped, mut stdin), (caller, mut calls)] =
         ["send piped", "call asked"].map(|command| dir.spawn_piped(command));
     let node = netchan::blocking::Node::builder().data_dir(dir.path("data")).shared(true).start().unwrap();
@@ -72,8 +79,9 @@ fn serve_has_its_port_back_each_time_and_each_record_is_in_the_bucket_once() {
 
     is_over.store(true, Ordering::Relaxed);
     let (lines, _stdin) = sending.join().unwrap();
-    let (count, channels) = (lines.lines().count(), ["library", "piped", "followed", "copied"]);
-    for channel in channels.into_iter().chain([&*format!("{hub}/pushed/piped")]) {
+    let (count, mut channels) = (lines.lines().count(), vec!["library", "piped", "followed", "copied"]);
+    channels.extend(shop.as_ref().map(|_| "bridged"));
+    for channel in channels.iter().copied().chain([&*format!("{hub}/pushed/piped")]) {
         let received = dir.run(&format!("recv {channel} --from earliest --count {count}")).success().stdout;
         assert_same(&received, lines.as_bytes(), channel);
     }
