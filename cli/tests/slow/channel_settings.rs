@@ -502,3 +502,21 @@ fn the_error_for_a_wrong_age_suggests_only_durations() {
         assert!(said.contains("such as 30s, 10m, 12h or 7d") && !said.contains("a date"), "{said}");
     }
 }
+
+// NC-DSK-141
+#[test]
+fn serve_deletes_old_records_of_a_channel_that_nobody_opens_and_recv_does_not() {
+    let (served, visited) = (channel_app("--keep-age 15s"), channel_app("--keep-age 10s"));
+    let first = |dir: &TestDir| {
+        serde_json::from_slice::<Value>(&dir.run("ls --json").success().stdout).unwrap()["first"]
+            .as_u64()
+            .unwrap()
+    };
+    let mut programs = [served.spawn("serve --listen none"), visited.spawn("recv other")];
+    programs[0].wait_for_line("serving");
+    wait_until("the records to be deleted", || {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        (first(&served) == 1000).then_some(())
+    });
+    assert_eq!(first(&visited), 0);
+}
