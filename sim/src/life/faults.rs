@@ -9,49 +9,12 @@ use netchan_node::driver::TaskHandle;
 use netchan_store::disk::SimDisk;
 
 use super::ledger::Cause;
-use super::plan::{APPS, DEVICE, HUB, Program};
+use super::plan::{APPS, DEVICE, Fault, HUB, Program};
 use super::program::SHUTDOWN_TIME;
 use super::{Life, SECOND, pause};
 use crate::runtime::{Machine, Task, freeze, lock, note, random, sleep, spawn, timeout};
 
 const WEEKS: Duration = Duration::from_secs(21 * 86_400);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
-    /// A program shuts down, and starts again.
-    Restart,
-    Kill,
-    PowerCut,
-    /// A disk is copied, and later replaced by that copy.
-    Restore,
-    FullDisk,
-    Cut,
-    Outage,
-    SlowLink,
-    /// Nothing is sent for weeks, during which programs are stopped or suspended, or for minutes while they run.
-    Silence,
-}
-
-impl Fault {
-    pub(super) const OTHERS: [Fault; 8] = {
-        use Fault::*;
-        [Kill, PowerCut, Restore, FullDisk, Cut, Outage, SlowLink, Silence]
-    };
-
-    fn plural(self) -> &'static str {
-        match self {
-            Fault::Restart => "restarts",
-            Fault::Kill => "kills",
-            Fault::PowerCut => "power cuts",
-            Fault::Restore => "restores",
-            Fault::FullDisk => "full disks",
-            Fault::Cut => "cuts",
-            Fault::Outage => "outages",
-            Fault::SlowLink => "slow links",
-            Fault::Silence => "silences",
-        }
-    }
-}
 
 impl Life {
     /// Returns when all faults have ended, and all programs run.

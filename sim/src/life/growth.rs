@@ -9,9 +9,8 @@ use std::time::Duration;
 use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{Commit, Store, StoreOptions};
 
-use super::faults::Fault;
 use super::ledger::Cause;
-use super::plan::{DEVICE, HUB, Program};
+use super::plan::{DEVICE, Fault, HUB, Program};
 use super::{Life, SECOND};
 use crate::runtime::{lock, note, sleep};
 

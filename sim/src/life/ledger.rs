@@ -9,8 +9,7 @@ use netchan_node::{Error, ErrorKind};
 use netchan_proto::{Instant, Offset, Record};
 
 use super::KNOWN;
-use super::faults::Fault;
-use super::plan::{DEVICE, Flow, HUB, Plan, Program, Role};
+use super::plan::{DEVICE, Fault, Flow, HUB, Plan, Program, Role};
 use crate::members::Report;
 use crate::runtime::{Machine, note, now};
 

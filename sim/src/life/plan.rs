@@ -5,13 +5,49 @@ use std::time::Duration;
 use netchan_proto::{Durability, LogOptions, Retention};
 
 use super::SECOND;
-use super::faults::Fault;
 use crate::rng::Rng;
 use crate::runtime::Machine;
 
 pub(super) const HUB: Machine = Machine(1);
 pub(super) const DEVICE: Machine = Machine(2);
 pub(super) const APPS: [Machine; 2] = [Machine(3), Machine(4)];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// A program shuts down, and starts again.
+    Restart,
+    Kill,
+    PowerCut,
+    /// A disk is copied, and later replaced by that copy.
+    Restore,
+    FullDisk,
+    Cut,
+    Outage,
+    SlowLink,
+    /// Nothing is sent for weeks, during which programs are stopped or suspended, or for minutes while they run.
+    Silence,
+}
+
+impl Fault {
+    const OTHERS: [Fault; 8] = {
+        use Fault::*;
+        [Kill, PowerCut, Restore, FullDisk, Cut, Outage, SlowLink, Silence]
+    };
+
+    pub(super) fn plural(self) -> &'static str {
+        match self {
+            Fault::Restart => "restarts",
+            Fault::Kill => "kills",
+            Fault::PowerCut => "power cuts",
+            Fault::Restore => "restores",
+            Fault::FullDisk => "full disks",
+            Fault::Cut => "cuts",
+            Fault::Outage => "outages",
+            Fault::SlowLink => "slow links",
+            Fault::Silence => "silences",
+        }
+    }
+}
 
 /// One of so many seeds goes on with a steady load, which takes far longer than the rest.
 const GROWTH_EVERY: u64 = 500;
