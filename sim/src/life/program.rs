@@ -13,6 +13,8 @@ use super::{Life, SECOND};
 use crate::runtime::{DATA_DIR, Sim, lock, note, now, sleep, spawn, terminated, timeout};
 
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(20);
+/// Rooms are deleted once they are read, so they pile up while their receiver is away. Each then needs a cursor.
+const MAX_CURSORS: usize = 128;
 
 /// One run of a program.
 #[derive(Clone)]
@@ -66,6 +68,7 @@ impl Run {
             .tls(TlsMode::Never)
             .insecure(true)
             .store(store)
+            .max_cursors(MAX_CURSORS)
             .limits(limits)
             .created(life.plan.created);
         let builder = match program {
