@@ -15,7 +15,7 @@ use super::{Life, SECOND};
 use crate::runtime::{lock, note, sleep};
 
 /// The first run is long enough to fill the shrunk tables, and to begin retention.
-const RUNS: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(3_000)];
+const RUNS: [Duration; 2] = [Duration::from_secs(1_200), Duration::from_secs(3_900)];
 
 /// A measured value, and the amount by which it varies at the same load.
 struct Size {
