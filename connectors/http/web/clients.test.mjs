@@ -6,6 +6,7 @@ import { EventEmitter, once } from "node:events";
 import { watch } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client";
@@ -76,6 +77,19 @@ async function* python(args, input = "") {
   expect(await exit).toEqual([0, null]);
 }
 
+/** The client's `bodyStream` drops a response that it has fetched ahead, if that one closes the stream. */
+async function* followBytes(response, size) {
+  const parts = new PassThrough();
+  let left = size;
+  response.subscribeBytes(({ data }) => parts.write(data));
+  for await (const part of parts) {
+    yield part;
+    left -= part.length;
+    if (left <= 0) break;
+  }
+  await response.closed;
+}
+
 // `read` yields the payloads with nothing between them.
 const clients = {
   npm: {
@@ -83,7 +97,7 @@ const clients = {
       const handle = await DurableStream.create({ url, contentType });
       for (const record of records) await handle.append(record);
     },
-    async *read(type, mode) {
+    async *read(type, mode, size) {
       const catchUp = mode === "catch-up";
       const response = await stream({ url, offset: "-1", live: !catchUp && mode });
       onTestFinished(() => response.cancel());
@@ -91,7 +105,7 @@ const clients = {
         const values = catchUp ? await response.json() : response.jsonStream();
         for await (const value of values) yield Buffer.from(JSON.stringify(value));
       } else {
-        yield* catchUp ? [await response.body()] : response.bodyStream();
+        yield* catchUp ? [await response.body()] : followBytes(response, size);
       }
       expect(response.streamClosed).toBe(!catchUp);
     },
