@@ -38,6 +38,7 @@ impl Proxy {
             for client in listener.incoming() {
                 let (Ok(client), Ok(server)) = (client, TcpStream::connect(to)) else { continue };
                 count.fetch_add(1, Ordering::Relaxed);
+                let (client, server) = (Arc::new(client), Arc::new(server));
                 // The direction to close is random.
                 let closes_server_side = rng.bool();
                 for (from, to, to_server) in [(&client, &server, true), (&server, &client, false)] {
@@ -50,9 +51,9 @@ impl Proxy {
                         }
                         NetworkFaults::Dribbles => u64::MAX,
                     };
-                    let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                    let (from, to) = (Arc::clone(from), Arc::clone(to));
                     let rng = rng.fork();
-                    thread::spawn(move || carry(from, to, faults, left, rng));
+                    thread::spawn(move || carry(&from, &to, faults, left, rng));
                 }
             }
         });
@@ -65,7 +66,7 @@ impl Proxy {
 }
 
 /// With `Cuts`, the end of one direction ends the other.
-fn carry(mut from: TcpStream, mut to: TcpStream, faults: NetworkFaults, mut left: u64, mut rng: Rng) {
+fn carry(mut from: &TcpStream, mut to: &TcpStream, faults: NetworkFaults, mut left: u64, mut rng: Rng) {
     let mut buffer = [0; 16 << 10];
     while left > 0 {
         let most = match faults {
