@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::batch::compression::Compression;
 use crate::limits::MAX_PARTITIONS;
 use crate::partition::Partitions;
-use crate::types::Durability;
+use crate::types::{Durability, Timestamp};
 
 /// Which records may be deleted, and what happens to appends when there is no space left. Off by default.
 ///
@@ -145,6 +145,10 @@ impl Default for LogOptions {
 /// "No limit" in frames.
 const NONE: u64 = u64::MAX;
 
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(NONE - 1).min(NONE - 1)
+}
+
 macro_rules! settings {
     ($($(#[$doc:meta])* $id:ident = $number:literal $name:literal;)*) => {
         /// One of the settings, identified by its number in frames.
@@ -154,7 +158,7 @@ macro_rules! settings {
         impl Setting {
             $($(#[$doc])* pub const $id: Setting = Setting($number);)*
 
-            /// All settings that this version knows, ordered by number.
+            /// All settings of [`LogOptions`], ordered by number. Those of [expiry](Self::is_expiry) are not among them.
             pub const ALL: &'static [Setting] = &[$(Setting::$id,)*];
 
             /// The name of the setting.
@@ -162,6 +166,8 @@ macro_rules! settings {
             pub fn name(self) -> &'static str {
                 match self.0 {
                     $($number => $name,)*
+                    17 => "expire_idle",
+                    18 => "expire_at",
                     _ => "unknown",
                 }
             }
@@ -203,10 +209,21 @@ settings! {
 }
 
 impl Setting {
+    /// [`Settings::expire_idle`].
+    pub const EXPIRE_IDLE: Setting = Setting(17);
+    /// [`Settings::expire_at`].
+    pub const EXPIRE_AT: Setting = Setting(18);
+
+    /// Returns true for the settings by which a whole channel is deleted.
+    #[must_use]
+    pub fn is_expiry(self) -> bool {
+        matches!(self, Setting::EXPIRE_IDLE | Setting::EXPIRE_AT)
+    }
+
     /// The setting with this number, if this version knows it.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Setting> {
-        Setting::ALL.iter().copied().find(|setting| setting.0 == number)
+        Some(Setting(number)).filter(|setting| setting.is_expiry() || Setting::ALL.contains(setting))
     }
 
     /// The setting's number in frames.
@@ -222,7 +239,6 @@ impl Setting {
     }
 
     fn of(self, options: &LogOptions) -> u64 {
-        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(NONE - 1).min(NONE - 1);
         let none = |limit: Option<u64>| limit.unwrap_or(NONE);
         let retention = &options.retention;
         match self {
@@ -240,6 +256,7 @@ impl Setting {
             Setting::KEEP_RECORDS => none(retention.keep_records),
             Setting::CEILING => none(retention.ceiling),
             Setting::HOLD_CURSORS => retention.hold_cursors.unwrap_or(0),
+            Setting::EXPIRE_IDLE | Setting::EXPIRE_AT => NONE,
             _ => retention.when_full.code().into(),
         }
     }
@@ -266,6 +283,7 @@ impl Setting {
             Setting::KEEP_RECORDS => retention.keep_records = limit,
             Setting::CEILING => retention.ceiling = limit,
             Setting::HOLD_CURSORS => retention.hold_cursors = Some(value).filter(|bytes| *bytes > 0),
+            Setting::EXPIRE_IDLE | Setting::EXPIRE_AT => {}
             _ => retention.when_full = WhenFull::from_code(code.ok()?)?,
         }
         Some(())
@@ -390,6 +408,40 @@ impl Settings {
     #[must_use]
     pub fn when_full(self, when_full: WhenFull) -> Settings {
         self.with(Setting::WHEN_FULL, |options| options.retention.when_full = when_full)
+    }
+
+    /// Has the node delete the whole channel after this time without a new record, a receiver or a worker. The time must be a second at
+    /// least, and begins anew when it is set. It needs the right `delete`, and a channel without partitions.
+    #[must_use]
+    pub fn expire_idle(mut self, time: Option<Duration>) -> Settings {
+        self.insert(Setting::EXPIRE_IDLE, time.map_or(NONE, nanos));
+        self
+    }
+
+    /// Has the node delete the whole channel when its clock shows this time, which must not have passed. It needs the right `delete`,
+    /// and a channel without partitions.
+    #[must_use]
+    pub fn expire_at(mut self, time: Option<Timestamp>) -> Settings {
+        self.insert(Setting::EXPIRE_AT, time.map_or(NONE, |time| time.0.max(0).cast_unsigned()));
+        self
+    }
+
+    /// The value of [`expire_idle`](Self::expire_idle).
+    #[must_use]
+    pub fn expires_idle(&self) -> Option<Duration> {
+        self.get(Setting::EXPIRE_IDLE).filter(|value| *value != NONE).map(Duration::from_nanos)
+    }
+
+    /// The value of [`expire_at`](Self::expire_at).
+    #[must_use]
+    pub fn expires_at(&self) -> Option<Timestamp> {
+        self.get(Setting::EXPIRE_AT).and_then(|value| value.try_into().ok()).map(Timestamp)
+    }
+
+    /// Returns true if a channel with these settings expires.
+    #[must_use]
+    pub fn expires(&self) -> bool {
+        self.expires_idle().is_some() || self.expires_at().is_some()
     }
 
     fn with(mut self, setting: Setting, set: impl FnOnce(&mut LogOptions)) -> Settings {

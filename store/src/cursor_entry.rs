@@ -85,6 +85,11 @@ pub(crate) fn decode(key: CursorKey, value: &[u8]) -> Option<StoredCursor> {
     Some(StoredCursor { info, previous, group: rest.to_vec() })
 }
 
+/// The cursor in an entry of the state log, if it is one.
+pub(crate) fn decode_cursor(key: &[u8], value: &[u8]) -> Option<StoredCursor> {
+    decode(parse_key(key)?, value)
+}
+
 fn number(rest: &mut &[u8]) -> Option<u64> {
     take_bytes(rest).map(|bytes| u64::from_le_bytes(*bytes))
 }

@@ -10,7 +10,7 @@ use netchan_proto::limits::MAX_CHANNEL_CURSORS;
 use netchan_proto::wire::{CursorInfo, CursorKey};
 use netchan_proto::{ChannelName, CursorName, LogId, Offset, Position, Positions, Start, Timestamp};
 
-use crate::cursor_entry::{PREFIX, StoredCursor, decode, encode, key_of, parse_key, prefix_of};
+use crate::cursor_entry::{PREFIX, StoredCursor, decode, decode_cursor, encode, key_of, prefix_of};
 use crate::log::Log;
 use crate::state_log::{Change, StateLog, Values};
 use crate::{LogError, StoreError};
@@ -73,6 +73,16 @@ impl Cursors {
         Cursors { state: state.clone(), deleted_up_to: Arc::new(AtomicU64::new(last)) }
     }
 
+    /// Lets `change` take, commit and set cursors without waiting for the disk each time. Its changes are durable only once this
+    /// has succeeded. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`CursorError::Store`].
+    pub fn with_one_sync(&self, change: impl FnOnce(&Cursors)) -> Result<(), CursorError> {
+        change(&Cursors { state: self.state.deferring_sync(), ..self.clone() });
+        Ok(self.state.sync()?)
+    }
+
     /// The cursor with this key.
     #[must_use]
     pub fn get(&self, key: &CursorKey) -> Option<CursorInfo> {
@@ -105,7 +115,7 @@ impl Cursors {
                 let entries = values.scan_after(&prefix, Some(&after)).take(LIST_SLICE);
                 entries.map(|(key, value)| (key.clone(), value.clone())).collect()
             });
-            let found = slice.iter().filter_map(|(key, value)| select(decode(parse_key(key)?, value)?));
+            let found = slice.iter().filter_map(|(key, value)| select(decode_cursor(key, value)?));
             items.extend(found.take(limit - items.len()));
             next = slice.last().map(|(key, _)| key.to_vec());
         }

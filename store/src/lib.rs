@@ -82,6 +82,6 @@ pub use standby::{Standby, StandbyLock};
 pub use state_log::StateLog;
 pub use store::ahead::channels_ahead;
 pub use store::settings::channel_settings;
-pub use store::{CreatedChannels, CreationTicket, Store};
+pub use store::{ChannelUse, CreatedChannels, CreationTicket, EndWatcher, Store};
 #[doc(hidden)]
 pub use table_sizes::shrink_tables;

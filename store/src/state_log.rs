@@ -51,6 +51,10 @@ impl Values<'_> {
         self.0.values.get(key)
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.live
+    }
+
     /// The number of keys that begin with `prefix`.
     pub(crate) fn count(&self, prefix: &[u8]) -> usize {
         self.scan(prefix).count()
@@ -80,6 +84,8 @@ pub struct StateLog {
     env: Arc<Env>,
     log: Log,
     table: Arc<Mutex<Table>>,
+    /// The owner of this handle syncs after its [changes](Self::change).
+    defers_sync: bool,
 }
 
 #[derive(Default)]
@@ -164,7 +170,11 @@ impl StateLog {
             // Otherwise every replayed change would stay in memory until the end.
             env.pins.settle(from.min(log.durable()));
         }
-        Ok(StateLog { env: Arc::clone(env), log, table: Arc::new(Mutex::new(table)) })
+        Ok(StateLog { env: Arc::clone(env), log, table: Arc::new(Mutex::new(table)), defers_sync: false })
+    }
+
+    pub(crate) fn deferring_sync(&self) -> StateLog {
+        StateLog { defers_sync: true, ..self.clone() }
     }
 
     /// The value in a record's payload; `None` if it removes the key.
@@ -195,7 +205,7 @@ impl StateLog {
     pub(crate) fn set_channel(&self, name: &ChannelName, exists: bool) {
         let Table { values, cursors, .. } = &mut *locked(&self.table);
         match exists {
-            true => cursors.channels.insert(name.clone()),
+            true => cursors.channels.insert(name.clone(), 0),
             false => cursors.channels.remove(name),
         };
         let prefix = Bytes::from(prefix_of(name));
@@ -267,7 +277,9 @@ impl StateLog {
             decided
         };
         self.compact_if_due()?;
-        self.sync()?;
+        if !self.defers_sync {
+            self.sync()?;
+        }
         Ok(decided)
     }
 
@@ -297,7 +309,7 @@ impl StateLog {
     }
 
     /// Makes all changes durable.
-    fn sync(&self) -> Result<(), StoreError> {
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
         let durable = self.sync_log()?;
         self.env.pins.settle(durable);
         Ok(())

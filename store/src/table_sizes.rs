@@ -13,6 +13,8 @@ pub(crate) struct TableSizes {
     pub(crate) epochs: usize,
     pub(crate) node_cursors: usize,
     pub(crate) orphans: usize,
+    /// The changed channels by which a watcher may fall behind.
+    pub(crate) changes: usize,
     /// The bytes that are written to the state log before it may be compacted.
     pub(crate) state_log: usize,
 }
@@ -22,10 +24,11 @@ const REAL: TableSizes = TableSizes {
     epochs: MAX_EPOCHS,
     node_cursors: MAX_NODE_CURSORS,
     orphans: MAX_ORPHANS,
+    changes: 1 << 16,
     state_log: 1 << 20,
 };
 const SHRUNK: TableSizes =
-    TableSizes { producers: 32, epochs: 8, node_cursors: 48, orphans: 32, state_log: 8 << 10 };
+    TableSizes { producers: 32, epochs: 8, node_cursors: 48, orphans: 32, changes: 32, state_log: 8 << 10 };
 
 thread_local! {
     static IS_SHRUNK: Cell<bool> = const { Cell::new(false) };

@@ -8,6 +8,7 @@ mod error_facts;
 mod failures;
 mod fleets;
 mod glob_imports;
+mod many_channels;
 mod recipes;
 mod restarts;
 mod services;

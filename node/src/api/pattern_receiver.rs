@@ -31,13 +31,14 @@ use crate::sync::{Mutex, MutexGuard};
 /// later. Made by [`PatternBuilder::open`].
 ///
 /// All channels share one connection. The records of each channel arrive in order. Channels take turns,
-/// unless [`merge_by_time`](PatternBuilder::merge_by_time) orders them. It reads all channels at once. Only at a
-/// node of an earlier release, or one that is short of memory, do those beyond 128 wait for a stream, which
-/// changes hands each second. More than 16,384 are not received,
-/// which is reported once as [`ErrorKind::Full`].
+/// unless [`merge_by_time`](PatternBuilder::merge_by_time) orders them.
+///
+/// It reads any number of channels. With more than 128, an idle one has no stream until the node announces a record in it. A
+/// receiver that merges, or whose node is of an earlier release, keeps all streams open. It receives at most 16,384 channels, and
+/// reports more once as [`ErrorKind::Full`].
 ///
 /// [`Sender::receivers`](crate::Sender::receivers) and [`wait_until_ready`](crate::Sender::wait_until_ready)
-/// count this receiver while it reads the channel. [`done`](crate::Sender::done) and
+/// count this receiver while it has a stream, which the latter makes it open. [`done`](crate::Sender::done) and
 /// [`send_to`](crate::Sender::send_to) do not, because it does not confirm records.
 ///
 /// Like a [`Receiver`], it works only while it is polled, and is a stream; with threads, an iterator. `R` is
@@ -209,7 +210,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
         self.look().position(holder, channel)
     }
 
-    async fn committed(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
+    async fn committed(&mut self, positions: Option<&ChannelPositions>) -> Result<(), Error> {
         let driver = self.driver();
         driver.commit(positions);
         let outcome = poll_fn(|cx| driver.poll_until(cx, PatternDriver::take_outcome)).await;
@@ -324,7 +325,7 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
     /// Like [`Receiver::commit`].
     pub async fn commit(&mut self, position: Position) -> Result<(), Error> {
         let positions = self.in_channel(position)?;
-        self.committed(&positions).await
+        self.committed(Some(&positions)).await
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of several channels to these positions, which say that all
@@ -340,12 +341,12 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
     /// If dropped before it is ready, each cursor may or may not have moved; the next commit of the same
     /// channels includes this one. No record is lost.
     pub async fn commit_all(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
-        self.committed(positions).await
+        self.committed(Some(positions)).await
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of all channels past the last record that was returned: all
     /// records so far are processed. The same as [`commit_all`](Self::commit_all) with the current
-    /// [`positions`](Self::positions).
+    /// [`positions`](Self::positions), but its cost depends only on the channels that have had records.
     ///
     /// # Errors
     /// Like [`commit_all`](Self::commit_all).
@@ -353,7 +354,7 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
     /// # Cancel safety
     /// Like [`commit_all`](Self::commit_all).
     pub async fn commit_received(&mut self) -> Result<(), Error> {
-        self.committed(&self.positions()).await
+        self.committed(None).await
     }
 
     /// Returns the next event: connected, lost, a channel joined or left. `None` if the receiver has ended.
@@ -448,7 +449,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// Like [`Receiver::commit`]. After [`ErrorKind::CursorTaken`] no channel is received any more.
     pub fn commit(&mut self, position: Position) -> Result<(), Error> {
         let positions = self.in_channel(position)?;
-        blocking::wait::<Rt, _>(self.committed(&positions))
+        blocking::wait::<Rt, _>(self.committed(Some(&positions)))
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of several channels to these positions, which say that all
@@ -460,7 +461,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// The first error of a channel, as [`Receiver::commit`] returns it; the other channels are committed all
     /// the same, except after [`ErrorKind::CursorTaken`], which ends the receiver.
     pub fn commit_all(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
-        blocking::wait::<Rt, _>(self.committed(positions))
+        blocking::wait::<Rt, _>(self.committed(Some(positions)))
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of all channels past the last record that was returned: all
@@ -469,7 +470,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// # Errors
     /// Like [`commit_all`](Self::commit_all).
     pub fn commit_received(&mut self) -> Result<(), Error> {
-        blocking::wait::<Rt, _>(self.committed(&self.positions()))
+        blocking::wait::<Rt, _>(self.committed(None))
     }
 
     /// Waits for the next event: connected, lost, a channel joined or left. `None` if the receiver has ended.

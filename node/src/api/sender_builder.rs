@@ -260,9 +260,10 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             let (content, settings) = (self.content.clone(), self.settings.clone());
             let log = Rt::spawn_blocking(move || {
                 let log = match self.create {
-                    true => node.open_log(
+                    true => node.open_expiring(
                         &name,
                         &LogOptions { partitions: options.partitions, ..settings.apply_to(&node.defaults()) },
+                        &settings,
                     ),
                     false => node.existing_log(&name),
                 }?;

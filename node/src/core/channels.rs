@@ -1,11 +1,16 @@
 //! Creating channels, changing their settings, and deleting their oldest records. All of it may block on the disk.
 
+use std::time::Duration;
+
 use netchan_proto::wire::{Before, Description, SettingsChange, Truncate};
 use netchan_proto::{ChannelName, LogOptions, Offset, Partitions, Settings, Start};
 use netchan_store::{ChannelSettings, Log, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES};
 
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
+
+/// With less, a channel could expire before its first record. A 0 may also be meant as "never".
+const MIN_IDLE: Duration = Duration::from_secs(1);
 
 impl NodeCore {
     /// Creates a channel with the given settings, and the node's defaults for the others. Succeeds also if the channel exists
@@ -19,11 +24,19 @@ impl NodeCore {
         check_compression(&options).map_err(|error| error.of(&change.name))?;
         let count = options.partitions.filter(|_| change.name.partition().is_none());
         let log = match count.and_then(|count| Partitions::new(count.get()).ok()) {
-            Some(count) => self.create_partitions(&change.name, count, &options)?,
-            None => self.open_log(&change.name, &options)?,
+            Some(count) => {
+                self.check_expiry(&change.name, &change.settings, true)?;
+                self.create_partitions(&change.name, count, &options)?
+            }
+            None => self.open_expiring(&change.name, &options, &change.settings)?,
         };
         let actual = settings(&log)?;
-        if merge(&change.settings, &actual.options) != actual.options {
+        let expiry = self.expiry(&log);
+        let has_other_expiry = change
+            .settings
+            .iter()
+            .any(|(setting, value)| setting.is_expiry() && expiry.get(setting).unwrap_or(u64::MAX) != value);
+        if merge(&change.settings, &actual.options) != actual.options || has_other_expiry {
             let what = "the channel exists with other settings; nothing was changed";
             return Err(Error::new(ErrorKind::Exists, what).of(&change.name));
         }
@@ -44,7 +57,13 @@ impl NodeCore {
         }
         check_compression(&merge(&change.settings, &LogOptions::default()))
             .map_err(|error| error.of(&change.name))?;
-        log.change_settings(&change.settings).map_err(|error| Error::from(error).of(&change.name))?;
+        self.check_expiry(&change.name, &change.settings, log.partitions().is_some())?;
+        if change.settings.is_empty() || change.settings.iter().any(|(setting, _)| !setting.is_expiry()) {
+            log.change_settings(&change.settings).map_err(|error| Error::from(error).of(&change.name))?;
+        }
+        if change.settings.iter().any(|(setting, _)| setting.is_expiry()) {
+            self.with_store(&change.name, |store| store.change_expiry(&change.name, &change.settings))?;
+        }
         Ok(self.description(&log, settings(&log)?))
     }
 
@@ -84,9 +103,53 @@ impl NodeCore {
         Ok(self.description(&log, settings(&log)?))
     }
 
+    /// As [`open_log`](Self::open_log). A new channel gets the expiry among `settings`.
+    pub(crate) fn open_expiring(
+        &self,
+        name: &ChannelName,
+        options: &LogOptions,
+        settings: &Settings,
+    ) -> Result<Log, Error> {
+        if !settings.expires() {
+            return self.open_log(name, options);
+        }
+        if let Some(log) = self.with_store(name, |store| store.open_existing(name))? {
+            return Ok(log);
+        }
+        self.check_expiry(name, settings, name.partition().is_some())?;
+        self.with_store(name, |store| store.create_expiring(name, options, settings))
+    }
+
+    /// Refuses an expiry that would delete a channel at once, or only a part of it.
+    fn check_expiry(
+        &self,
+        name: &ChannelName,
+        settings: &Settings,
+        has_partitions: bool,
+    ) -> Result<(), Error> {
+        let what = if settings.expires() && has_partitions {
+            "a channel with partitions cannot expire"
+        } else if settings.expires_idle().is_some_and(|idle| idle < MIN_IDLE) {
+            "the idle time before a channel expires must be a second at least"
+        } else if settings.expires_at().is_some_and(|at| at <= self.clock()) {
+            "the time at which the channel is to expire has passed"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::Denied, format!("{what}; nothing was changed")).of(name))
+    }
+
+    fn expiry(&self, log: &Log) -> Settings {
+        self.store().map(|store| store.expiry(log.name())).unwrap_or_default()
+    }
+
     fn description(&self, log: &Log, settings: ChannelSettings) -> Description {
-        let actual = Settings::from(&settings.options);
-        let chosen = Settings::from(&merge(&Settings::default(), &self.defaults()));
+        let (mut actual, expiry) = (Settings::from(&settings.options), self.expiry(log));
+        if !expiry.is_empty() {
+            actual = actual.expire_idle(expiry.expires_idle()).expire_at(expiry.expires_at());
+        }
+        let chosen =
+            Settings::from(&merge(&Settings::default(), &self.defaults())).expire_idle(None).expire_at(None);
         let defaults = actual.iter().filter(|(setting, value)| chosen.get(*setting) == Some(*value));
         Description {
             name: log.name().clone(),

@@ -17,7 +17,7 @@ use netchan_proto::groups::{Answer, Assigned, Dead, Group, GroupCounts, UNSTORED
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{Instant, Offset, Record, RecordRef, Timestamp};
-use netchan_store::{AppendError, CursorError, Cursors, GroupState, Log};
+use netchan_store::{AppendError, ChannelUse, CursorError, Cursors, GroupState, Log};
 
 pub(crate) use self::call_memory::{CallMemory, CallMemoryShare};
 use self::callers::{Callers, GONE};
@@ -42,6 +42,7 @@ pub(crate) struct JobGroup {
     key: CursorKey,
     lost: Arc<LostWorkers>,
     log: Log,
+    _in_use: Option<ChannelUse>,
     cursors: Cursors,
     generation: u64,
     records: JobRecords,

@@ -323,6 +323,9 @@ impl NodeCore {
         counters.extend(self.bucket_status().into_iter().flat_map(bucket::counters));
         if let Some(store) = self.served_store() {
             counters.extend(store.counters());
+            counters.push((Counter::GROUP_FILL_PERCENT, self.groups().fill_percent() as u64));
+            counters.push((Counter::PATTERN_STREAMS, self.budget().streams() as u64));
+            counters.push((Counter::PATTERN_STREAMS_LIMIT, self.budget().max_streams() as u64));
         }
         counters.push((Counter::MEMORY_HELD, self.budget().held() as u64));
         counters.push((Counter::MEMORY_HELD_LIMIT, self.budget().limits().memory as u64));
@@ -419,6 +422,12 @@ impl NodeCore {
         shutdown.drivers.push(Arc::downgrade(driver));
     }
 
+    /// Returns true while a sender waits for more receivers of this log.
+    pub(crate) fn awaits_receivers(&self, log: LogId) -> bool {
+        let registry = lock(&self.0.registries).by_log.get(&log.0).and_then(Weak::upgrade);
+        registry.is_some_and(|registry| registry.awaits_receivers())
+    }
+
     /// The receivers of one log.
     pub(crate) fn receivers(&self, log: LogId) -> Arc<ReceiverRegistry> {
         let mut registries = lock(&self.0.registries);
@@ -499,11 +508,10 @@ impl NodeCore {
     /// # Errors
     /// [`ErrorKind::NoChannel`], and errors of the disk.
     pub fn delete(&self, name: &ChannelName) -> Result<(), Error> {
-        let log = self.existing_log(name)?;
-        self.with_store(name, |store| {
-            store.delete(name)?;
-            store.state().remove_notes(log.id())
-        })
+        if !self.store().is_some_and(|store| store.contains(name)) {
+            self.existing_log(name)?; // its error tells of partitions
+        }
+        self.with_store(name, |store| store.delete(name))
     }
 
     /// Opens the log of a channel that exists. Blocks.
@@ -516,7 +524,7 @@ impl NodeCore {
         })
     }
 
-    fn with_store<T>(
+    pub(super) fn with_store<T>(
         &self,
         name: &ChannelName,
         act: impl FnOnce(&Store) -> Result<T, StoreError>,

@@ -144,6 +144,14 @@ impl ReceiverRegistry {
         self.wait(&mut lock(&self.state), Offset::ZERO, Condition::Ready(wanted))
     }
 
+    /// Returns true while a task waits for receivers to connect.
+    pub(crate) fn awaits_receivers(&self) -> bool {
+        lock(&self.state)
+            .waits
+            .range(..(Offset(1), 0))
+            .any(|(_, wait)| matches!(wait.condition, Condition::Ready(_)))
+    }
+
     /// Waits until all receivers that are connected now, and can confirm, have everything before `end`, or have left.
     pub(crate) fn await_all(self: &Arc<Self>, end: Offset) -> Waiting {
         let mut state = lock(&self.state);

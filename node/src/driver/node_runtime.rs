@@ -82,7 +82,7 @@ impl Settings {
         }
         // Any other node is a visitor like `netchan recv`, and its directory may be a backup.
         if !self.shared || self.standby || self.listen.is_some() || self.bucket.is_some() {
-            store.trim_unopened();
+            store.apply_time_limits();
         }
     }
 }

@@ -123,10 +123,17 @@ impl<Rt: Runtime> PatternDriver<Rt> {
         either!(self, driver => driver.machine.seek(start, driver.now));
     }
 
-    pub(crate) fn commit(&mut self, positions: &ChannelPositions) {
-        match self {
-            PatternDriver::One(driver) => driver.machine.commit(positions, driver.now),
-            PatternDriver::All(driver) => driver.machine.commit(positions, driver.timer.now()),
+    /// Commits these positions, or else the current ones.
+    pub(crate) fn commit(&mut self, positions: Option<&ChannelPositions>) {
+        match (self, positions) {
+            (PatternDriver::One(driver), Some(positions)) => driver.machine.commit(positions, driver.now),
+            (PatternDriver::One(driver), None) => driver.machine.commit_received(driver.now),
+            (PatternDriver::All(driver), Some(positions)) => {
+                driver.machine.commit(positions, driver.timer.now())
+            }
+            (PatternDriver::All(driver), None) => {
+                driver.machine.commit(&driver.machine.positions(), driver.timer.now())
+            }
         }
     }
 

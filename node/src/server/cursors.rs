@@ -2,20 +2,91 @@
 //!
 //! Owns where a new cursor begins, and how errors are reported. The rules for moving a cursor are the store's.
 
-use netchan_proto::wire::{CursorCommit, CursorInfo, CursorSet, CursorTake, ErrorFrame};
+use netchan_proto::wire::{
+    CursorCommit, CursorInfo, CursorSet, CursorTake, ErrorFrame, Reply, Request, StreamId,
+};
 use netchan_proto::{ChannelName, Positions, Timestamp};
-use netchan_store::{CursorError, Log, LogError, Store, StoreError};
+use netchan_store::{CursorError, Cursors, Log, LogError, Store, StoreError};
 
-use super::error_frame::error_frame;
+use super::error_frame::{error_frame, stopping};
+use super::job_result::JobResult;
+use super::shared::Shared;
+use crate::core::node::NodeCore;
+
+#[derive(Debug)]
+enum Change {
+    Take { take: CursorTake, by_pattern: bool },
+    Commit(CursorCommit),
+    Set(CursorSet),
+}
+
+/// The requests that have arrived together. They wait for one sync.
+#[derive(Debug, Default)]
+pub(super) struct CursorChanges(Vec<(StreamId, Change)>);
+
+impl CursorChanges {
+    /// Adds a request, or returns it if it is of another kind.
+    pub(super) fn add(&mut self, stream: StreamId, request: Request, by_pattern: bool) -> Option<Request> {
+        let change = match request {
+            Request::CursorTake(take) => Change::Take { take, by_pattern },
+            Request::CursorCommit(commit) => Change::Commit(commit),
+            Request::CursorSet(set) => Change::Set(set),
+            other => return Some(other),
+        };
+        self.0.push((stream, change));
+        None
+    }
+
+    /// Starts a job that handles the requests so far.
+    pub(super) fn start(&mut self, shared: &mut Shared) {
+        if self.0.is_empty() {
+            return;
+        }
+        let (node, changes) = (shared.node.clone(), std::mem::take(self));
+        shared.jobs.push_shared(changes.refused(), move || changes.handle(&node));
+    }
+
+    fn refused(&self) -> JobResult {
+        JobResult::Replies(self.0.iter().map(|(stream, _)| (*stream, Err(stopping()))).collect())
+    }
+
+    fn handle(self, node: &NodeCore) -> JobResult {
+        let Some(store) = node.store() else { return self.refused() };
+        let mut outcomes = Vec::new();
+        let synced = store.cursors().with_one_sync(|cursors| {
+            outcomes.extend(self.0.iter().map(|(_, change)| match change {
+                Change::Take { take: asked, by_pattern } => {
+                    take(store, cursors, asked, *by_pattern, node.clock())
+                }
+                Change::Commit(asked) => commit(store, cursors, asked, node.clock()),
+                Change::Set(asked) => set(store, cursors, asked, node.clock()),
+            }));
+        });
+        let reply = |change: Change, cursor: CursorInfo| {
+            synced.clone().map_err(cursor_error_frame)?;
+            if !matches!(change, Change::Commit(_)) {
+                node.groups().restart(&cursor.key);
+            }
+            Ok(Reply::Cursor(cursor))
+        };
+        let changes = self.0.into_iter().zip(outcomes);
+        JobResult::Replies(
+            changes
+                .map(|((stream, change), outcome)| (stream, outcome.and_then(|cursor| reply(change, cursor))))
+                .collect(),
+        )
+    }
+}
 
 /// Takes a cursor over, and creates it if the peer asked for that and there is none.
-pub(super) fn take(
+fn take(
     store: &Store,
+    cursors: &Cursors,
     take: &CursorTake,
     by_pattern: bool,
     now: Timestamp,
 ) -> Result<CursorInfo, ErrorFrame> {
-    let (cursors, key) = (store.cursors(), &take.key);
+    let key = &take.key;
     let mine = (take.mine != 0).then_some(take.mine);
     let taken = match cursors.take(key, mine, None, now) {
         Err(CursorError::NoCursor(_)) if take.make && mine.is_none() => {
@@ -35,10 +106,15 @@ pub(super) fn take(
 }
 
 /// Commits a position.
-pub(super) fn commit(store: &Store, commit: &CursorCommit, now: Timestamp) -> Result<CursorInfo, ErrorFrame> {
+fn commit(
+    store: &Store,
+    cursors: &Cursors,
+    commit: &CursorCommit,
+    now: Timestamp,
+) -> Result<CursorInfo, ErrorFrame> {
     let CursorCommit { key, generation, position } = commit;
     let log = existing(store, &key.channel)?;
-    match store.cursors().commit(&log, key, *generation, position, now) {
+    match cursors.commit(&log, key, *generation, position, now) {
         // A log that has failed does not grow. Once it is opened again, it may have the committed records.
         Err(CursorError::Log(LogError::BeyondEnd { .. })) if log.poisoned().is_some() => {
             Err(error_frame(LogError::Poisoned { why: log.poisoned().unwrap_or_default() }))
@@ -48,8 +124,7 @@ pub(super) fn commit(store: &Store, commit: &CursorCommit, now: Timestamp) -> Re
 }
 
 /// Moves a cursor to any position.
-pub(super) fn set(store: &Store, set: &CursorSet, now: Timestamp) -> Result<CursorInfo, ErrorFrame> {
-    let cursors = store.cursors();
+fn set(store: &Store, cursors: &Cursors, set: &CursorSet, now: Timestamp) -> Result<CursorInfo, ErrorFrame> {
     let log = existing(store, &set.key.channel)?;
     let position = cursors.resolve(&log, &set.start).map_err(|error| cursor_error_frame(error.into()))?;
     cursors.set(&set.key, &position, set.make, now).map_err(cursor_error_frame)

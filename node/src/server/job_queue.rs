@@ -53,7 +53,7 @@ impl JobQueue {
 
     /// Queues a job for `stream`. The streams limit how many they queue.
     pub(super) fn push(&mut self, stream: StreamId, work: impl FnOnce() -> JobResult + Send + 'static) {
-        self.queue(stream, Kind::Usual, work);
+        self.queue(stream, Kind::Usual, JobResult::NotDone, work);
     }
 
     /// Queues a job that applies a filter.
@@ -62,17 +62,32 @@ impl JobQueue {
         stream: StreamId,
         work: impl FnOnce() -> JobResult + Send + 'static,
     ) {
-        self.queue(stream, Kind::Filters, work);
+        self.queue(stream, Kind::Filters, JobResult::NotDone, work);
     }
 
     /// Queues a job that has almost nothing to say to the peer.
     pub(super) fn push_quiet(&mut self, stream: StreamId, work: impl FnOnce() -> JobResult + Send + 'static) {
-        self.queue(stream, Kind::Quiet, work);
+        self.queue(stream, Kind::Quiet, JobResult::NotDone, work);
     }
 
-    fn queue(&mut self, stream: StreamId, kind: Kind, work: impl FnOnce() -> JobResult + Send + 'static) {
+    /// Queues a job for several streams. `undone` is its result if it does not run.
+    pub(super) fn push_shared(
+        &mut self,
+        undone: JobResult,
+        work: impl FnOnce() -> JobResult + Send + 'static,
+    ) {
+        self.queue(StreamId::CONNECTION, Kind::Usual, undone, work);
+    }
+
+    fn queue(
+        &mut self,
+        stream: StreamId,
+        kind: Kind,
+        undone: JobResult,
+        work: impl FnOnce() -> JobResult + Send + 'static,
+    ) {
         let completions = Arc::clone(&self.completions);
-        let outcome = Outcome { completions, stream, result: JobResult::NotDone };
+        let outcome = Outcome { completions, stream, result: undone };
         let job = Job::new(move || outcome.complete(work()));
         self.waiting.push_back(WaitingJob { stream, job, kind });
     }

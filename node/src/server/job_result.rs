@@ -3,9 +3,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use netchan_proto::wire::{ErrorFrame, Gap, Opened, PublishOpened, Reply, Truncated};
+use netchan_proto::wire::{Ends, ErrorFrame, Gap, Opened, PublishOpened, Reply, StreamId, Truncated};
 use netchan_proto::{Offset, ProducerId};
-use netchan_store::{Claim, Log};
+use netchan_store::{ChannelUse, Claim, Log};
 
 use super::call_finder::FoundCalls;
 use super::filtering::{LoadError, Loaded};
@@ -33,6 +33,10 @@ pub(super) enum JobResult {
     FoundCalls(Result<FoundCalls, ErrorFrame>),
     /// The reply to a request.
     Reply(Box<Result<Reply, ErrorFrame>>),
+    /// The replies to requests about cursors.
+    Replies(Vec<(StreamId, Result<Reply, ErrorFrame>)>),
+    /// The ends of watched channels.
+    Ends(Ends),
     /// The job was dropped, or it panicked.
     NotDone,
 }
@@ -45,6 +49,8 @@ pub(super) struct Resolved {
     pub(super) truncated: Option<Truncated>,
     pub(super) gap: Option<Gap>,
     pub(super) next: Offset,
+    /// `None` after a seek.
+    pub(super) in_use: Option<ChannelUse>,
 }
 
 /// A log that a producer may append to.

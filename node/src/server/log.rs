@@ -43,6 +43,9 @@ pub(super) fn event(peer: &str, event: &Event) {
         Event::WatchRequest(stream, watch) => {
             tracing::debug!(peer, stream = stream.0, pattern = %watch.pattern, "WATCH");
         }
+        Event::WatchEndsRequest(stream, watch) => {
+            tracing::debug!(peer, stream = stream.0, pattern = %watch.pattern, "WATCH_ENDS");
+        }
         Event::WorkRequest(stream, work) => {
             let (channel, group, worker) = (&work.name, &work.group, &work.worker);
             tracing::debug!(peer, stream = stream.0, %channel, %group, worker, "WORK");

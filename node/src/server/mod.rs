@@ -12,7 +12,7 @@
 //! | `read_streams`, `stream_waker` | the order in which streams that read have their turns |
 //! | `read_stream`, `log_sender`, `filtering` | a stream that reads: its requests, its batches, its filter |
 //! | `publish_stream` | a stream that publishes |
-//! | `watch_stream` | a stream that reports which channels exist |
+//! | `watch_stream` | a stream that reports which channels exist, and where they end |
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
 //! | `work`, `call_finder`, `outcomes` | what workers and callers need from the disk |
 //! | `requests`, `cursors` | handlers of requests with one reply |

@@ -17,7 +17,7 @@ use netchan_proto::wire::{
     End, ErrorFrame, Gap, GapReason, Open, Opened, ReaderKind, Seek, Seeked, StreamId, Truncated,
 };
 use netchan_proto::{ChannelName, Compression, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
-use netchan_store::{Log, LogError, Store};
+use netchan_store::{ChannelUse, Log, LogError, Store};
 
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded};
@@ -75,7 +75,7 @@ fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, ErrorF
         why: GapReason::Retention,
         epoch: log.epoch_before(resolved.start),
     });
-    Ok(Resolved { log, opened, truncated, gap, next: resolved.start })
+    Ok(Resolved { log, opened, truncated, gap, next: resolved.start, in_use: None })
 }
 
 #[derive(Debug)]
@@ -100,6 +100,7 @@ pub(super) struct ReadStream {
     store: Option<Store>,
     /// Known once the start is found.
     log: Option<Log>,
+    in_use: Option<ChannelUse>,
     /// SEEK frames without a reply. A job handles the first.
     seeks: VecDeque<Seek>,
     state: State,
@@ -134,6 +135,7 @@ impl ReadStream {
             has_sent_waiting: false,
             store: shared.node.store().cloned(),
             log: None,
+            in_use: None,
             seeks: VecDeque::new(),
             state: State::Resolving,
             waker: Waker::from(Arc::clone(&stream_waker)),
@@ -160,7 +162,8 @@ impl ReadStream {
         shared.jobs.push(self.id, move || {
             let Some(store) = node.store() else { return JobResult::Resolved(Ok(None)) };
             JobResult::Resolved(match store.open_existing(&name) {
-                Ok(Some(log)) => resolve(log, &start, node.clock()).map(Some),
+                Ok(Some(log)) => resolve(log, &start, node.clock())
+                    .map(|resolved| Some(Resolved { in_use: store.begin_use(&name), ..resolved })),
                 Ok(None) => Ok(None),
                 Err(error) => Err(error_frame(error)),
             })
@@ -217,7 +220,8 @@ impl ReadStream {
             let text = format!("the payloads are {content}: a filter cannot use payload or json on them");
             return self.fail(ErrorFrame::new(ErrorCode::FILTER, text), shared);
         }
-        let Resolved { log, opened, truncated, gap, next } = resolved;
+        let Resolved { log, opened, truncated, gap, next, in_use } = resolved;
+        self.in_use = self.in_use.take().or(in_use);
         let visible_end = opened.next;
         match self.seeks.pop_front() {
             Some(seek) => shared.connection.seeked(self.id, &Seeked { seek_id: seek.seek_id, opened }),

@@ -1,4 +1,4 @@
-//! Handlers of the requests that one frame answers: one arm of [`handle`] each.
+//! Handlers of the requests that one frame answers: one arm of [`handle`] each, except for those in [`cursors`].
 //!
 //! What a request carries, its reply and the right it needs are in the table of `netchan_proto`'s `wire/table.rs`.
 
@@ -21,23 +21,18 @@ use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
 use crate::target::Names;
 
-/// Starts a job that handles the peer's request. `watches` is true if the peer has a WATCH stream.
-pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request, watches: bool) {
-    shared.stats.requests.add(1);
+/// Starts a job that handles the peer's request.
+pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
     if matches!(request, Request::FreePort(_)) && !shared.connection.is_trusted() {
         return shared.refuse(stream, keeps_port());
     }
     if needs_no_store(&request) && shared.node.out_of_service().is_some() {
         // All threads may be waiting for the bucket.
-        return match handle(&shared.node, &shared.peer, shared.rights(), request, watches) {
-            Ok(reply) => shared.connection.reply(stream, reply),
-            Err(error) => shared.refuse(stream, error),
-        };
+        let reply = handle(&shared.node, &shared.peer, shared.rights(), request);
+        return shared.answer(stream, reply);
     }
     let (node, peer, rights) = (shared.node.clone(), Arc::clone(&shared.peer), shared.rights().clone());
-    shared
-        .jobs
-        .push(stream, move || JobResult::Reply(Box::new(handle(&node, &peer, &rights, request, watches))));
+    shared.jobs.push(stream, move || JobResult::Reply(Box::new(handle(&node, &peer, &rights, request))));
 }
 
 /// True if a member of a cluster answers the request although it has no channels.
@@ -69,15 +64,14 @@ fn cluster_for(node: &NodeCore, rights: &Rights) -> Result<Cluster, ErrorFrame> 
 }
 
 /// Carries out a request of the peer at this address, which has the right to it. Lists have what it sees. May block on the disk.
-fn handle(
-    node: &NodeCore,
-    peer: &str,
-    rights: &Rights,
-    request: Request,
-    watches: bool,
-) -> Result<Reply, ErrorFrame> {
+fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Result<Reply, ErrorFrame> {
     let store = || node.store().ok_or_else(stopping);
     let reads = |name: &ChannelName| rights.sees(Permissions::READ, name);
+    if let Request::Create(change) | Request::Change(change) = &request
+        && change.settings.expires()
+    {
+        rights.refusal(Permissions::DELETE, Some(&change.name)).map_or(Ok(()), Err)?;
+    }
     Ok(match request {
         Request::Stat(name) => Reply::Stat(node.info(&name)?),
         Request::List(list) => {
@@ -123,17 +117,6 @@ fn handle(
                 },
             );
             Reply::Readers(ReadersReply { more, now: node.clock(), readers })
-        }
-        Request::CursorTake(take) => {
-            let taken = cursors::take(store()?, &take, watches, node.clock())?;
-            node.groups().restart(&take.key);
-            Reply::Cursor(taken)
-        }
-        Request::CursorCommit(commit) => Reply::Cursor(cursors::commit(store()?, &commit, node.clock())?),
-        Request::CursorSet(set) => {
-            let moved = cursors::set(store()?, &set, node.clock())?;
-            node.groups().restart(&set.key);
-            Reply::Cursor(moved)
         }
         Request::CursorDelete(key) => {
             store()?.cursors().delete(&key).map_err(cursors::cursor_error_frame)?;
@@ -219,7 +202,7 @@ mod tests {
     #[test]
     fn a_node_without_a_bucket_does_not_support_the_request_for_it() {
         let node = NodeCore::new(NodeConfig::default()).unwrap();
-        let refused = handle(&node, "", &Permissions::ALL.into(), Request::Bucket, false).unwrap_err();
+        let refused = handle(&node, "", &Permissions::ALL.into(), Request::Bucket).unwrap_err();
         assert_eq!(refused.code, ErrorCode::UNSUPPORTED);
     }
 
@@ -241,12 +224,12 @@ mod tests {
         node.set_cluster(Cluster::new(members, true, Box::new(|| Instant(0))));
         let carry = |peer| {
             let datagrams = Datagrams { port: 1, datagrams: vec![Bytes::from_static(&[0; 41])] };
-            handle(&node, peer, &Permissions::ALL.into(), Request::Datagrams(datagrams), false)
+            handle(&node, peer, &Permissions::ALL.into(), Request::Datagrams(datagrams))
         };
         assert!(matches!(carry("10.0.0.2:5000"), Ok(Reply::Done(_))));
         assert_eq!(carry("this machine").unwrap_err().code, ErrorCode::UNSUPPORTED);
         let part = Request::MessagePart(MessagePart::split(session, session, 1, &"x".into()).remove(0));
-        let upload = |may: Permissions| handle(&node, "10.0.0.2:5000", &may.into(), part.clone(), false);
+        let upload = |may: Permissions| handle(&node, "10.0.0.2:5000", &may.into(), part.clone());
         assert_eq!(upload(Permissions::READ).unwrap_err().code, ErrorCode::PERMISSION);
         assert!(upload(Permissions::ALL).is_ok());
     }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
 use netchan_proto::limits::{CLOSE_TIMEOUT, MAX_SLOTS, MAX_STREAMS, SERVED_TIMEOUT, WATCH_SCANS};
-use netchan_proto::wire::{End, ErrorFrame, Open, StreamId};
+use netchan_proto::wire::{End, ErrorFrame, Open, StreamId, Watch};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
 
 use super::call_stream::CallStream;
 use super::connection_budget::{ConnectionBudget, Usage};
+use super::cursors::CursorChanges;
 use super::error_frame::stopping;
 use super::job_queue::{Completion, JobQueue};
 use super::job_result::JobResult;
@@ -41,6 +42,7 @@ pub struct Served {
     publishers: Vec<PublishStream>,
     watchers: Vec<WatchStream>,
     job_streams: JobStreams,
+    cursor_changes: CursorChanges,
     /// The watcher that goes first in the next call of `work`.
     first_watcher: usize,
     /// When the connection is closed although it has something to do, because the node stops.
@@ -87,7 +89,10 @@ impl Served {
         node.wake_on_change(&driver);
         let shared = Shared {
             node: node.clone(),
-            connection: Connection::new(config, now).serving_appends().accept(Arc::clone(&tokens.granted)),
+            connection: Connection::new(config, now)
+                .serving_appends()
+                .serving_ends()
+                .accept(Arc::clone(&tokens.granted)),
             jobs: JobQueue::new(&driver),
             read_memory: ReadMemory::new(node.budget()),
             budget: ConnectionBudget::new(node.budget(), &driver, now),
@@ -107,6 +112,7 @@ impl Served {
             publishers: Vec::new(),
             watchers: Vec::new(),
             job_streams: JobStreams::default(),
+            cursor_changes: CursorChanges::default(),
             first_watcher: 0,
             drain_until: None,
             ended: None,
@@ -295,11 +301,13 @@ impl Served {
                 shared.refuse(stream, stopping());
                 Step::Over
             }
-            (JobResult::Reply(reply), ..) => {
-                return match *reply {
-                    Ok(reply) => shared.connection.reply(stream, reply),
-                    Err(error) => shared.refuse(stream, error),
-                };
+            (JobResult::Reply(reply), ..) => return shared.answer(stream, *reply),
+            (JobResult::Replies(replies), ..) => {
+                return replies.into_iter().for_each(|(stream, reply)| shared.answer(stream, reply));
+            }
+            (JobResult::Ends(ends), ..) => {
+                let watcher = self.watchers.iter_mut().find(|watcher| watcher.id() == stream);
+                return watcher.map_or((), |watcher| watcher.on_ends(ends, shared));
             }
             // The stream has ended since the job was queued.
             _ => return,
@@ -341,7 +349,7 @@ impl Served {
             Event::SeekRequest(id, seek) => (id, readers.wake(id).map(|it| it.on_seek(seek, shared))),
             Event::CloseRequest(id) if self.watchers.iter().any(|watcher| watcher.id() == id) => {
                 shared.connection.end(id, End::Closed);
-                return self.watchers.retain(|watcher| watcher.id() != id);
+                return self.forget(id);
             }
             Event::CloseRequest(id) if self.job_streams.on_close(id, shared) => return,
             Event::CloseRequest(id) => (id, readers.wake(id).map(|it| it.on_close(shared))),
@@ -358,15 +366,16 @@ impl Served {
             }
             Event::PublishCloseRequest(id) => (id, publisher(publishers, id).map(PublishStream::on_close)),
             Event::Request(id, request) => {
-                return requests::start(shared, id, request, !self.watchers.is_empty());
+                shared.stats.requests.add(1);
+                if let Some(other) = self.cursor_changes.add(id, request, !self.watchers.is_empty()) {
+                    self.cursor_changes.start(shared);
+                    requests::start(shared, id, other);
+                }
+                return;
             }
             Event::Received(id, end) => (id, readers.wake(id).map(|it| it.on_received(end, shared))),
-            Event::WatchRequest(id, watch) => {
-                shared.stats.requests.add(1);
-                let watcher = WatchStream::new(id, &watch, shared);
-                shared.budget.add_watcher(watcher.bytes());
-                return self.watchers.push(watcher);
-            }
+            Event::WatchRequest(id, watch) => return self.open_watcher(id, &watch, false),
+            Event::WatchEndsRequest(id, watch) => return self.open_watcher(id, &watch, true),
             Event::GoAway(go_away) if self.is_relayed => return self.relay_drain = Some(go_away.drain),
             Event::WorkRequest(id, work) => {
                 self.remote_worker = is_remote.then(|| shared.node.remote_workers().add());
@@ -401,7 +410,7 @@ impl Served {
                 | Event::WorkRequest(..)
                 | Event::CallRequest(..)
         );
-        let watches = matches!(event, Event::WatchRequest(..));
+        let watches = matches!(event, Event::WatchRequest(..) | Event::WatchEndsRequest(..));
         let is_for_member = matches!(event, Event::Request(_, request) if requests::is_for_member(request));
         // A receiver by pattern needs one stream that watches and one that reads.
         let has_stream = !self.readers.is_empty() || self.publishers.len() + self.job_streams.len() > 0;
@@ -474,14 +483,25 @@ impl Served {
         self.readers.open(id, open, permit, &mut self.shared);
     }
 
+    fn open_watcher(&mut self, id: StreamId, watch: &Watch, with_ends: bool) {
+        self.shared.stats.requests.add(1);
+        let watcher = WatchStream::new(id, watch, with_ends, &self.shared);
+        self.shared.budget.add_watcher(watcher.bytes());
+        self.watchers.push(watcher);
+    }
+
     /// Gives some of the watchers a short turn each.
     fn serve_watchers(&mut self) {
         let (count, first) = (self.watchers.len(), self.first_watcher);
         let mut looks = 0;
         for index in (0..count).map(|index| (first + index) % count) {
-            if self.watchers[index].turn(&mut self.shared) == Step::Moved {
-                looks += 1;
-                self.first_watcher = index + 1;
+            match self.watchers[index].turn(&mut self.shared) {
+                Step::Idle => {}
+                Step::Moved => (looks, self.first_watcher) = (looks + 1, index + 1),
+                Step::Over => {
+                    self.watchers.remove(index);
+                    return self.shared.driver.wake();
+                }
             }
             if looks == WATCH_SCANS {
                 break;
@@ -494,6 +514,7 @@ impl Served {
 
     fn forget(&mut self, stream: StreamId) {
         self.readers.remove(stream);
+        self.watchers.retain(|watcher| watcher.id() != stream);
         self.job_streams.forget(stream, self.shared.now);
         self.shared.read_memory.forget(stream);
         self.shared.jobs.forget(stream);
@@ -600,6 +621,7 @@ impl Machine for Served {
             self.shared.budget.observe(&mut self.shared.connection, unappended, now);
             self.shared.read_memory.set_rate(self.shared.budget.rate());
             self.take_events();
+            self.cursor_changes.start(&mut self.shared);
             self.check_dismissal();
             let large_batch = self.shared.large_batch;
             self.serve_publishers();

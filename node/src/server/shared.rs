@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use netchan_proto::conn::{Connection, Traffic};
 use netchan_proto::groups::MessageFlow;
-use netchan_proto::wire::{ErrorFrame, Gap, ReaderKind, StreamId};
+use netchan_proto::wire::{ErrorFrame, Gap, ReaderKind, Reply, StreamId};
 use netchan_proto::{ChannelName, Instant, NodeId, Rights};
 
 use super::connection_budget::ConnectionBudget;
@@ -61,6 +61,13 @@ impl Shared {
     /// What the peer's token permits.
     pub(super) fn rights(&self) -> &Rights {
         self.connection.rights()
+    }
+
+    pub(super) fn answer(&mut self, id: StreamId, reply: Result<Reply, ErrorFrame>) {
+        match reply {
+            Ok(reply) => self.connection.reply(id, reply),
+            Err(error) => self.refuse(id, error),
+        }
     }
 
     /// Sends an ERROR frame, which ends a stream of the peer or answers its request.

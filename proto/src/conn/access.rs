@@ -28,6 +28,7 @@ impl Event {
             Event::OpenRequest(id, open) => (id, FrameType::OPEN, Some(&open.name)),
             Event::PublishRequest(id, open) => (id, FrameType::PUBLISH_OPEN, Some(&open.name)),
             Event::WatchRequest(id, _) => (id, FrameType::WATCH, None),
+            Event::WatchEndsRequest(id, _) => (id, FrameType::WATCH_ENDS, None),
             Event::WorkRequest(id, work) => (id, FrameType::WORK, Some(&work.name)),
             Event::CallRequest(id, call) => (id, FrameType::CALL, Some(&call.name)),
             Event::Request(id, request) => (id, request.kind(), request.channel()),

@@ -7,8 +7,9 @@ use crate::error_code::ErrorCode;
 use crate::permissions::Permissions;
 use crate::types::{NodeId, Offset};
 use crate::wire::{
-    Append, Call, End, ErrorFrame, Gap, GoAway, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen,
-    PublishOpened, Reply, Request, Roles, Seek, Seeked, StreamId, Truncated, Watch, Watched, Work,
+    Append, Call, End, Ends, ErrorFrame, Gap, GoAway, Open, Opened, Progress, PublishAck, PublishNote,
+    PublishOpen, PublishOpened, Reply, Request, Roles, Seek, Seeked, StreamId, Truncated, Watch, Watched,
+    Work,
 };
 
 /// The node at the other end, as the handshake told it.
@@ -97,6 +98,10 @@ pub enum Event {
     AppendRequest(StreamId, Append),
     /// Publisher: an append has stored no records, and this is the channel's next offset.
     AppendReply(StreamId, Offset),
+    /// Node with the channels: a peer wants the ends of the channels that match a pattern, as they change.
+    WatchEndsRequest(StreamId, Watch),
+    /// Watcher: the ends of channels that match.
+    Ends(StreamId, Ends),
 }
 
 /// Why a connection ended. The ERROR for the peer, if there is one, is in the output already.

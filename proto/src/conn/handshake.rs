@@ -18,7 +18,7 @@ use crate::rights::Rights;
 use crate::types::NodeId;
 use crate::wire::{
     Auth, AuthMethod, FRAME_HEADER_LEN, FrameHeader, FrameType, Hello, Message, PREFACE, Reject, Relayed,
-    RelayedToken, Roles, Serves, StreamId, VERSION, Welcome,
+    RelayedToken, Roles, StreamId, VERSION, Welcome,
 };
 
 impl Connection {
@@ -291,7 +291,7 @@ impl Connection {
         let grease = Message::grease(&self.config.nonce);
         self.send(StreamId::CONNECTION, &grease);
         if self.config.roles.has(Roles::ANNOUNCES) && !self.stops_when_ready {
-            self.announce(Serves { appends: self.serves_appends, ..Serves::of_this_build() });
+            self.announce(self.own_serves());
         }
         self.phase = Phase::Serves { peer };
         (!peer.roles.has(Roles::ANNOUNCES)).then(|| self.ready(peer))

@@ -147,6 +147,7 @@ pub struct Connection {
     streams: Streams,
     peer_serves: Serves,
     serves_appends: bool,
+    serves_ends: bool,
     /// Streams that were not sent because the peer does not serve their type, until that is reported.
     unserved: VecDeque<(StreamId, FrameType)>,
     shared: SharedCredit,
@@ -171,6 +172,7 @@ impl Connection {
             streams: Streams::new(config.side),
             peer_serves: Serves::default(),
             serves_appends: false,
+            serves_ends: false,
             unserved: VecDeque::new(),
             shared: SharedCredit::default(),
             transport: Transport::Plain,
@@ -536,9 +538,10 @@ impl Connection {
     fn on_stream_frame(&mut self, id: StreamId, message: Message) -> Result<Option<Event>, ConnectionError> {
         match &message {
             Message::Data(range) => self.shared.received += range.bytes.len() as u64,
-            Message::Watched(watched) => {
-                let total = self.streams.add_watched(self.config.side, watched.channels.len());
-                self.rate_limit.add_watched(watched.channels.len(), total);
+            Message::Watched(watched) => self.add_watched(self.config.side, watched.channels.len()),
+            Message::Ends(ends) => {
+                self.add_watched(self.config.side, ends.channels.len());
+                self.rate_limit.add_ends(ends.channels.len());
             }
             _ => {}
         }
@@ -551,7 +554,7 @@ impl Connection {
                 Some(Stream::Accepting { flow: InboundFlow::default(), opened: false, closing: false })
             }
             Message::Request(_) => Some(Stream::Replying),
-            Message::Watch(_) => Some(Stream::Announcing),
+            Message::Watch(_) | Message::WatchEnds(_) => Some(Stream::Announcing),
             Message::Work(Work { credit, .. }) | Message::Call(Call { credit, .. }) => {
                 Some(Stream::node_jobs(*credit))
             }

@@ -33,18 +33,25 @@ pub(super) struct RateLimit {
     /// Frames per second.
     rate: u64,
     at: Instant,
+    /// Frames beside the bucket, for channels in ENDS. They do not lapse, since a receiver may come to a channel much later.
+    earned: u64,
 }
 
 impl RateLimit {
     pub(super) fn full(now: Instant) -> RateLimit {
         let rate = u64::from(MAX_CONTROL_RATE);
-        RateLimit { level: rate * BURST * COST, rate, at: now }
+        RateLimit { level: rate * BURST * COST, rate, at: now, earned: 0 }
     }
 
     /// Raises the limit for `count` more watched channels; `total` channels count by now.
     pub(super) fn add_watched(&mut self, count: usize, total: usize) {
         self.rate = self.rate.max(u64::from(MAX_CONTROL_RATE) + RATE_A_CHANNEL * total as u64);
         self.fill(count.min(total) as u64 * RATE_A_CHANNEL * BURST * COST);
+    }
+
+    /// Allows the frames that open and close `count` channels.
+    pub(super) fn add_ends(&mut self, count: usize) {
+        self.earned = self.earned.saturating_add(count as u64 * RATE_A_CHANNEL * BURST);
     }
 
     /// Allows one more frame after a page that announces another. A long list takes more requests than a burst.
@@ -67,6 +74,6 @@ impl RateLimit {
         self.at = self.at.max(now);
         let left = self.level.checked_sub(COST);
         self.level = left.unwrap_or(self.level);
-        left.is_some()
+        left.is_some() || self.earned.checked_sub(1).inspect(|left| self.earned = *left).is_some()
     }
 }

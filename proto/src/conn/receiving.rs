@@ -57,7 +57,7 @@ impl Connection {
     pub fn close_stream(&mut self, id: StreamId) {
         if let Some(
             Stream::Receiving { closing, .. }
-            | Stream::Watching { closing }
+            | Stream::Watching { closing, .. }
             | Stream::Jobs { closing, is_node: false, .. },
         ) = self.streams.get_mut(id)
             && !std::mem::replace(closing, true)

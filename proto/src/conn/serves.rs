@@ -20,6 +20,19 @@ impl Connection {
         self
     }
 
+    /// Has the handshake announce WATCH_ENDS. The owner must then handle [`Event::WatchEndsRequest`].
+    #[must_use]
+    pub fn serving_ends(mut self) -> Connection {
+        self.serves_ends = true;
+        self
+    }
+
+    pub(super) fn own_serves(&self) -> Serves {
+        let mut serves = Serves { appends: self.serves_appends, ..Serves::of_this_build() };
+        serves.types.extend(self.serves_ends.then_some(FrameType::WATCH_ENDS));
+        serves
+    }
+
     /// What the peer has announced. A stream or request of a type that is missing from its list is not sent, and ends with
     /// [`Event::StreamError`] and the code UNSUPPORTED.
     pub fn peer_serves(&self) -> &Serves {
@@ -28,6 +41,11 @@ impl Connection {
 
     /// Opens a stream of this side with `message`.
     pub(super) fn open_stream(&mut self, stream: Stream, message: &Message) -> Result<StreamId, Full> {
+        if self.streams.are_numbers_used_up() {
+            // At a thousand commits a second, that takes 25 days.
+            self.close_with(ErrorCode::GOING_AWAY, "the stream numbers are used up; connecting again");
+            return Err(Full);
+        }
         let served = &self.peer_serves.types;
         if served.is_empty() || served.contains(&message.kind()) {
             let id = self.streams.open(stream).ok_or(Full)?;

@@ -30,6 +30,7 @@ pub(super) fn opening_event(id: StreamId, message: Message) -> Option<Event> {
         Message::Open(open) => Event::OpenRequest(id, open),
         Message::PublishOpen(open) => Event::PublishRequest(id, open),
         Message::Watch(watch) => Event::WatchRequest(id, watch),
+        Message::WatchEnds(watch) => Event::WatchEndsRequest(id, watch),
         Message::Request(request) => Event::Request(id, request),
         Message::Work(work) => Event::WorkRequest(id, work),
         Message::Call(call) => Event::CallRequest(id, call),
@@ -89,9 +90,12 @@ impl Stream {
                 Message::Error(error) => last_event(Event::StreamError(id, error)),
                 _ => Err(NOT_ALLOWED),
             },
-            Stream::Watching { closing } => match message {
-                Message::Watched(_) if *closing => Ok(Outcome::default()),
+            Stream::Watching { closing, ends } => match message {
+                Message::Watched(_) if *ends => Err(NOT_ALLOWED),
+                Message::Ends(_) if !*ends => Err(NOT_ALLOWED),
+                Message::Watched(_) | Message::Ends(_) if *closing => Ok(Outcome::default()),
                 Message::Watched(watched) => event(Event::Watched(id, watched)),
+                Message::Ends(ends) => event(Event::Ends(id, ends)),
                 Message::End(end) if *closing => last_event(Event::End(id, end)),
                 Message::Error(error) => last_event(Event::StreamError(id, error)),
                 _ => Err(NOT_ALLOWED),

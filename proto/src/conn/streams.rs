@@ -55,7 +55,7 @@ pub(super) enum Stream {
     /// This side sent a request, and waits for a frame of type `reply`.
     Requesting { reply: FrameType },
     /// This side watches the peer's channels.
-    Watching { closing: bool },
+    Watching { closing: bool, ends: bool },
     /// The peer receives a channel of this side.
     Sending { flow: OutboundFlow, opened: bool, awaits: u32 },
     /// The peer publishes to a channel of this side.
@@ -192,6 +192,11 @@ impl Streams {
         Some(id)
     }
 
+    /// Returns true once this side has used its last stream number.
+    pub(super) fn are_numbers_used_up(&self) -> bool {
+        self.next.is_none()
+    }
+
     /// Opens a stream of the peer.
     pub(super) fn accept(&mut self, id: StreamId, stream: Stream) -> Result<(), Refused> {
         if id.opener() != Some(self.side.other()) || id <= self.highest {
@@ -235,4 +240,31 @@ pub(super) fn send_ranges(
         frames += 1;
     }
     frames
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::conn::{Connection, ConnectionConfig};
+    use crate::wire::{Request, Roles};
+    use crate::{Instant, NodeId};
+
+    // NC-FRM-008
+    #[test]
+    fn a_connection_ends_when_its_stream_numbers_are_used_up() {
+        let config = ConnectionConfig {
+            side: Side::Dialler,
+            node: NodeId::NONE,
+            roles: Roles::RECEIVES,
+            nonce: [0; 16],
+            token: None,
+            grants: Default::default(),
+            trusted: true,
+            peer_timeout: crate::limits::PEER_TIMEOUT,
+        };
+        let mut connection = Connection::new(config, Instant(0));
+        connection.streams.next = Some(StreamId(u32::MAX));
+        assert!(connection.request(Request::Status).is_ok() && !connection.is_over());
+        assert!(connection.request(Request::Status).is_err() && connection.is_over());
+    }
 }

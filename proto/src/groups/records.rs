@@ -93,15 +93,23 @@ impl Group {
         kept.iter().for_each(|number| self.note(*number));
     }
 
+    fn memory(&self) -> usize {
+        (self.jobs.len() - self.unstored) * JOB_BYTES + self.keys.memory() + self.schedule.memory()
+    }
+
+    /// The share of its limits for unfinished jobs that it uses. At 100 it takes no new jobs until some are finished.
+    #[must_use]
+    pub fn fill_percent(&self) -> usize {
+        (self.memory() / (MAX_GROUP_MEMORY / 100)).max(self.open.run_count() * 100 / MAX_GROUP_RUNS)
+    }
+
     /// Returns true if the group looks at no further records for now.
     pub(super) fn is_full(&self) -> bool {
-        let memory =
-            (self.jobs.len() - self.unstored) * JOB_BYTES + self.keys.memory() + self.schedule.memory();
         // Keys far ahead are read twice, so that is done only for a worker that would be idle.
         let has_enough_keys =
             || self.open.len() >= MAX_GROUP_WAITING as u64 && !self.workers.has_spare_room();
         self.has_enough_jobs()
-            || memory >= MAX_GROUP_MEMORY
+            || self.memory() >= MAX_GROUP_MEMORY
             || (self.open.run_count() >= MAX_GROUP_RUNS && self.next >= self.seen)
             || (self.assign == Assign::ByKey && has_enough_keys())
     }

@@ -186,8 +186,10 @@ impl Description {
         put_settings(&self.settings, out);
         if let Some(defaults) = self.defaults {
             out[count] += 1;
-            out.u8(DEFAULTS);
-            out.u64(defaults);
+            let at = count
+                + 1
+                + 9 * self.settings.iter().filter(|(setting, _)| setting.number() < DEFAULTS).count();
+            out.splice(at..at, [DEFAULTS].into_iter().chain(defaults.to_le_bytes()));
         }
     }
 }

@@ -154,6 +154,13 @@ counters! {
     BUCKET_JOURNAL_PUTS bucket_journal_puts = 0x006A, Counter, Count, "Entries written to the bucket's journal.";
     BUCKET_REQUESTS bucket_requests = 0x006B, Counter, Count, "Requests to the bucket.";
     BUCKET_FAILURES bucket_failures = 0x006C, Counter, Count, "Requests to the bucket that failed.";
+    VOLUME_INODES_FREE volume_inodes_free = 0x0070, Gauge, Count, "Free inodes on the volume with the data directory.";
+    VOLUME_INODES_LIMIT volume_inodes_limit = 0x0071, Gauge, Count, "All inodes of the volume with the data directory.";
+    CHANNEL_CURSORS_MAX channel_cursors_max = 0x0072, Gauge, Count, "Cursors and groups of the channel that has the most.";
+    GROUP_FILL_PERCENT group_fill_percent = 0x0073, Gauge, Count, "Share of its limits for unfinished jobs that the fullest group with workers or callers uses.";
+    PATTERN_STREAMS pattern_streams = 0x0074, Gauge, Count, "Streams of patterns that count towards their common limit.";
+    PATTERN_STREAMS_LIMIT pattern_streams_limit = 0x0075, Gauge, Count, "Limit for those streams of patterns.";
+    STATE_SIZE state_size = 0x0076, Gauge, Bytes, "Size of all cursors and notes, which the node keeps in memory.";
     SYNCS_64US syncs_64us = 0x0100, Counter, Count, "Syncs that took at most 64 microseconds; each of the following counters includes those before it.";
     SYNCS_128US syncs_128us = 0x0101, Counter, Count, "Syncs that took at most 128 microseconds.";
     SYNCS_256US syncs_256us = 0x0102, Counter, Count, "Syncs that took at most 256 microseconds.";

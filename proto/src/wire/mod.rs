@@ -30,6 +30,7 @@ mod control;
 mod counter;
 mod cursor;
 mod decode;
+mod ends;
 mod frame;
 mod handshake;
 mod members;
@@ -54,6 +55,7 @@ pub use control::{ErrorFrame, GoAway};
 pub use counter::{Counter, CounterKind, CounterUnit, Counters};
 pub use cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
 pub use decode::DecodeError;
+pub use ends::{ChannelEnd, Ends};
 pub use frame::{FRAME_HEADER_LEN, FrameError, FrameHeader, FrameType, PREFACE, Scope, StreamId};
 pub use handshake::{
     Auth, AuthMethod, Hello, MAX_VERSIONS, Reject, Relayed, RelayedToken, Roles, VERSION, Welcome,

@@ -23,10 +23,12 @@ pub struct Serves {
 }
 
 impl Serves {
-    /// What a node of this build serves: every type in the table of frames that opens a stream.
+    /// What a node of this build serves: every type in the table of frames that opens a stream, except for
+    /// [WATCH_ENDS](crate::conn::Connection::serving_ends).
     #[must_use]
     pub fn of_this_build() -> Serves {
-        let types = FrameType::ALL.iter().copied().filter(|kind| kind.access().is_some()).collect();
+        let is_served = |kind: &FrameType| kind.access().is_some() && *kind != FrameType::WATCH_ENDS;
+        let types = FrameType::ALL.iter().copied().filter(is_served).collect();
         Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX), ..Serves::default() }
     }
 

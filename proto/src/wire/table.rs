@@ -11,6 +11,7 @@ use super::append::Append;
 use super::control::{ErrorFrame, GoAway};
 use super::cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
 use super::decode::{DecodeError, range, whole};
+use super::ends::Ends;
 use super::frame::{FrameType, Scope};
 use super::handshake::{Auth, Hello, Reject, Relayed, Roles, Welcome};
 use super::members::{Datagrams, ListMembers, MembersReply};
@@ -322,6 +323,8 @@ frames! {
         0x4A APPEND Append(Append);
         /// Answers an append that stored no records, with the channel's next offset: its condition has failed, or it had only a note.
         0x4B APPEND_REPLY AppendReply(Offset);
+        /// The ends of channels that match a WATCH_ENDS.
+        0x4D ENDS Ends(Ends);
     }
     opening {
         /// Receives a channel.
@@ -334,6 +337,8 @@ frames! {
         0x42 WORK Work(Work), RECEIVES, WORK;
         /// Sends jobs to workers, and gets their results.
         0x43 CALL Call(Call), PUBLISHES, PUBLISH;
+        /// Lists the channels that match a pattern with their ends, and announces each change of one.
+        0x4C WATCH_ENDS WatchEnds(Watch), NONE, READ;
     }
     replies {
         /// Details of a channel.

@@ -7,7 +7,7 @@ use netchan_proto::{ChannelName, Epoch, Offset, Position, Start, Timestamp};
 
 use super::{CursorError, Cursors, changes, find, last_generation, new_cursor, next_generation};
 use crate::LogError;
-use crate::cursor_entry::{self as entry, encode, key_of, parse_key, prefix_of};
+use crate::cursor_entry::{decode_cursor, encode, key_of, prefix_of};
 use crate::log::Log;
 
 /// Bytes before the group's own state: the epoch and the offset up to which it has looked at the log.
@@ -107,7 +107,7 @@ impl Cursors {
     pub fn are_groups_at(&self, log: &Log, end: Offset) -> bool {
         let is_at = |position: Position| position.log == log.id() && position.offset >= end;
         let cursors = self.state.scan(&prefix_of(log.name()));
-        let cursors = cursors.iter().filter_map(|(key, value)| entry::decode(parse_key(key)?, value));
+        let cursors = cursors.iter().filter_map(|(key, value)| decode_cursor(key, value));
         let mut groups = cursors.filter(|cursor| !cursor.group.is_empty());
         groups.all(|group| group.info.position.only().is_some_and(is_at))
     }

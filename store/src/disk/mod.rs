@@ -98,6 +98,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// # Errors
     /// The disk's error; [`Unsupported`](io::ErrorKind::Unsupported) if the file system does not know its size.
     fn space(&self) -> io::Result<Space>;
+    /// The number of free inodes and that of all inodes, if the file system has a fixed number.
+    fn inodes(&self) -> Option<(u64, u64)> {
+        None
+    }
+
     /// Whether the file system can only be read.
     fn is_read_only(&self) -> bool {
         false

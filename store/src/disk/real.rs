@@ -129,6 +129,10 @@ impl Disk for RealDisk {
         os::max_file_len()
     }
 
+    fn inodes(&self) -> Option<(u64, u64)> {
+        os::inodes(&self.root)
+    }
+
     fn is_read_only(&self) -> bool {
         os::is_read_only(&self.root)
     }

@@ -116,6 +116,10 @@ impl Disk for LinkedDisk {
         self.disk.space()
     }
 
+    fn inodes(&self) -> Option<(u64, u64)> {
+        self.disk.inodes()
+    }
+
     fn is_read_only(&self) -> bool {
         self.disk.is_read_only()
     }

@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use netchan_proto::{Durability, Timestamp};
+use netchan_proto::{Durability, Offset, Timestamp};
 
 use super::handle::LogCore;
 use super::segment::{self, NewHead};
@@ -18,6 +18,8 @@ use crate::{WhenFull, reserve};
 
 /// The largest step of preallocation. Larger ones take long on fragmented volumes.
 const MAX_STEP: u64 = 8 << 20;
+/// A log that syncs each commit reserves nothing ahead while it has at most so many bytes. Releasing that would take another sync.
+const SMALL_LOG: u64 = 2 * PAGE;
 /// Preallocation ends at multiples of this.
 const PAGE: u64 = 4096;
 /// The largest commit that zeros are written ahead of. Larger ones need the disk's bandwidth more than a short sync.
@@ -129,6 +131,13 @@ impl Writer {
         }
         if let Some((limit, _)) = shortfall.filter(|(limit, _)| !goes_on(&retention, *limit)) {
             self.refuse_for_space(log, limit);
+        }
+        if shortfall.is_none()
+            && end <= SMALL_LOG
+            && self.segment.base == Offset::ZERO
+            && self.options.durability == Durability::Sync
+        {
+            target = end;
         }
         let mut reserved = file.allocate(target);
         if target > least && reserved.as_ref().is_err_and(is_shortage) {

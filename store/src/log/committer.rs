@@ -86,10 +86,10 @@ struct Queue<L> {
     timers_made: u64,
     next_sweep: Option<Timestamp>,
     deadlines: Deadlines,
-    /// A thread handles a deadline. The others stay free for commits.
-    is_at_deadline: bool,
-    /// A further thread was started for that purpose.
-    has_extra_thread: bool,
+    /// The threads that sweep or handle a deadline, and how many may. The others stay free for commits.
+    at_upkeep: usize,
+    max_at_upkeep: usize,
+    started_threads: usize,
     is_stopping: bool,
     /// The task that commits in place of threads, while it waits.
     task: Option<Waker>,
@@ -117,8 +117,9 @@ impl<L> Queue<L> {
             timers_made: 0,
             next_sweep: None,
             deadlines: Deadlines::default(),
-            is_at_deadline: false,
-            has_extra_thread: false,
+            at_upkeep: 0,
+            max_at_upkeep: 1,
+            started_threads: 1,
             is_stopping: false,
             task: None,
         }
@@ -148,19 +149,25 @@ impl<L> Queue<L> {
                 return Some(Work::Timer(log, timer));
             }
         }
-        self.take_commit()
-            .or_else(|| self.next_sweep.take_if(|due| *due <= now).map(|_| Work::Sweep))
-            .or_else(|| self.take_deadline(now))
+        self.take_commit().or_else(|| self.take_upkeep(now))
     }
 
     fn next_deadline(&self) -> Option<Timestamp> {
-        self.deadlines.first().filter(|_| !self.is_at_deadline && !self.is_stopping)
+        self.deadlines.first().filter(|_| self.at_upkeep < self.max_at_upkeep && !self.is_stopping)
     }
 
-    fn take_deadline(&mut self, now: Timestamp) -> Option<Work<L>> {
-        self.next_deadline().filter(|due| *due <= now)?;
-        self.is_at_deadline = true;
-        self.deadlines.pop().map(Work::Deadline)
+    fn has_deadline(&self, now: Timestamp) -> bool {
+        self.next_deadline().is_some_and(|due| due <= now)
+    }
+
+    fn take_upkeep(&mut self, now: Timestamp) -> Option<Work<L>> {
+        let work = match self.next_sweep.take_if(|due| *due <= now) {
+            Some(_) => Work::Sweep,
+            None if self.has_deadline(now) => Work::Deadline(self.deadlines.pop()?),
+            None => return None,
+        };
+        self.at_upkeep += 1;
+        Some(work)
     }
 
     fn take_commit(&mut self) -> Option<Work<L>> {
@@ -331,10 +338,11 @@ impl<L: CommitTarget + Evict> Committer<L> {
             Work::Timer(log, timer) => log.on_timer(timer, now),
             Work::Deadline(name) => {
                 self.on_deadline.get().inspect(|handler| handler(&name, now));
-                locked(&self.queue).is_at_deadline = false;
+                locked(&self.queue).at_upkeep -= 1;
             }
             Work::Sweep => {
                 self.cache.sweep();
+                locked(&self.queue).at_upkeep -= 1;
                 if !self.cache.is_empty() {
                     self.sweep_later(now);
                 }
@@ -372,6 +380,7 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut queue = locked(&self.queue);
         queue.spare_threads = threads.saturating_sub(1);
+        queue.max_at_upkeep = threads.div_ceil(2);
         queue.spare_writers = processors.div_ceil(2);
         drop(queue);
         self.start_thread()
@@ -385,23 +394,19 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         Ok(())
     }
 
-    /// Wakes or starts one more thread, if there is something for it to commit. Only a running thread starts others, so one must be
-    /// left waiting before `work` that can take long.
-    fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>, work: &Work<L>) {
-        let needs_extra = queue.waiting_threads == 0
-            && matches!(work, Work::Deadline(_))
-            && !std::mem::replace(&mut queue.has_extra_thread, true);
-        if !queue.has_commit() && !needs_extra {
-            return;
-        }
-        if queue.waiting_threads > 0 {
+    /// Wakes or starts one more thread, if there is something for it to do. Only a running thread starts others, so one must stay
+    /// out of upkeep, which can take long.
+    fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>, now: Timestamp) {
+        if queue.waiting_threads > 0 && (queue.has_commit() || queue.has_deadline(now)) {
             drop(queue);
             return self.work.notify_one();
         }
-        if queue.spare_threads == 0 || queue.is_stopping {
+        let is_needed = queue.has_commit() || queue.at_upkeep >= queue.started_threads;
+        if !is_needed || queue.spare_threads == 0 || queue.is_stopping {
             return;
         }
         queue.spare_threads -= 1;
+        queue.started_threads += 1;
         drop(queue);
         if let Err(error) = self.start_thread() {
             tracing::warn!(%error, "cannot start another commit thread; continuing with those there are");
@@ -413,7 +418,7 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         loop {
             let now = self.clock.now();
             if let Some(work) = queue.take(now) {
-                self.call_next(queue, &work);
+                self.call_next(queue, now);
                 self.work_on(work, now);
                 queue = locked(&self.queue);
                 continue;

@@ -7,7 +7,7 @@ use netchan_proto::{LogInfo, Timestamp};
 use super::cache::{Evict, EvictReason};
 use super::closed::CloseNote;
 use super::handle::{Log, LogCore};
-use super::log_clock::LogClock;
+use super::log_clock::{LogClock, Reading};
 use super::state::{Refusal, State};
 use super::writer::{Writer, nanos};
 use crate::meta::Meta;
@@ -24,8 +24,6 @@ pub(crate) struct IdleLog {
     pub(super) has_own_epoch: bool,
     /// It tells a clock that was set meanwhile from time that has passed.
     pub(super) times: LogClock,
-    /// The time until retention by age has something to do, counted from the closing.
-    pub(crate) trim_in: Option<Duration>,
 }
 
 impl Writer {
@@ -62,12 +60,18 @@ impl LogCore {
         let is_evicted = self.evict(EvictReason::Idle);
         let writer = self.writer.try_lock().ok()?;
         let state = locked(&self.state);
-        let note = CloseNote {
-            durable: writer.durable,
-            last_batch: writer.last_batch,
-            is_sealed: state.sealed_at.is_some(),
-        };
-        (is_evicted && writer.is_clean(&state)).then_some(note)
+        (is_evicted && writer.is_clean(&state)).then(|| writer.close_note(&state))
+    }
+
+    /// The time that has passed since the last append, whatever the clock was set to.
+    pub(crate) fn unwritten_for(&self) -> Duration {
+        let (mut times, now) =
+            (locked(&self.state).queue.times.clone(), Reading::new(&*self.env.options.clock));
+        if times.newest() == Timestamp::MIN {
+            return Duration::MAX;
+        }
+        times.see(now);
+        now.time().since(times.sent_at(times.newest()))
     }
 
     /// The time until the newest segment is to be closed for its age, or the oldest to be removed. Zero if that is overdue or unknown.
@@ -94,9 +98,9 @@ impl LogCore {
 }
 
 impl Log {
-    /// Closes a log that has no other handle, after a [checkpoint](LogCore::checkpoint). Returns its current meta too. `None` if
-    /// it has to stay open.
-    pub(crate) fn close_idle(&self, now: Timestamp) -> Option<(Meta, IdleLog)> {
+    /// Closes a log that has no other handle, after a [checkpoint](LogCore::checkpoint). Returns its current meta too, and the
+    /// time until retention by age has something to do. `None` if it has to stay open.
+    pub(crate) fn close_idle(&self, now: Timestamp) -> Option<(Meta, IdleLog, Option<Duration>)> {
         let log = &*self.0;
         let mut writer = log.writer.try_lock().ok()?;
         // Only an open log watches free space and cursors, and tries a removal again.
@@ -117,6 +121,6 @@ impl Log {
         writer.is_stopped = true;
         let (has_own_epoch, times) = (state.has_own_epoch(), state.queue.times.clone());
         let meta = log.meta(writer.options, state.start, self.content().cloned());
-        Some((meta, IdleLog { info, has_own_epoch, times, trim_in }))
+        Some((meta, IdleLog { info, has_own_epoch, times }, trim_in))
     }
 }

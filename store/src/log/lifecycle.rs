@@ -10,7 +10,7 @@ use super::cache::{Evict, EvictReason, Usage};
 use super::closed::CloseNote;
 use super::handle::{Log, LogCore};
 use super::pins::PinnedLog;
-use super::state::Refusal;
+use super::state::{Refusal, State};
 use super::waiters::wake_all;
 use super::writer::{Writer, fatal};
 use crate::LogError;
@@ -125,9 +125,7 @@ impl LogCore {
         locked(&self.state).waiters.take_all(&mut wake);
         wake_all(wake);
         self.evict(EvictReason::Closed);
-        let writer = locked(&self.writer);
-        let is_sealed = locked(&self.state).sealed_at.is_some() && !writer.is_unproven();
-        CloseNote { durable: writer.durable, last_batch: writer.last_batch, is_sealed }
+        locked(&self.writer).close_note(&locked(&self.state))
     }
 
     /// The offset from which a failure has kept appended records from becoming durable, and that failure.
@@ -142,6 +140,19 @@ impl LogCore {
             _ => LogError::Stalled { why: writer.stalled.clone()? },
         };
         (has_appended && writer.durable < state.queued).then_some((writer.durable, cause))
+    }
+
+    /// Refuses appends before a deletion, unless there is a record from `end` on. Returns true if it did.
+    pub(crate) fn refuse_after(&self, end: Offset) -> bool {
+        let mut wake = Vec::new();
+        let mut state = locked(&self.state);
+        let is_at_end = state.queued == end;
+        if is_at_end {
+            state.refuse(Refusal::Deleted, &mut wake);
+        }
+        drop(state);
+        wake_all(wake);
+        is_at_end
     }
 
     /// Refuses everything, because the channel's files are about to be removed.
@@ -224,6 +235,11 @@ impl PinnedLog for LogCore {
 }
 
 impl Writer {
+    pub(super) fn close_note(&self, state: &State) -> CloseNote {
+        let is_sealed = state.sealed_at.is_some() && !self.is_unproven();
+        CloseNote { durable: self.durable, last_batch: self.last_batch, is_sealed }
+    }
+
     /// Writes the seal after everything that was queued.
     fn seal(&mut self, log: &LogCore, now: Timestamp) {
         self.commit_queue(log, now);

@@ -56,8 +56,20 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(super) fn new(clock: &dyn Clock) -> Reading {
+    pub(crate) fn new(clock: &dyn Clock) -> Reading {
         Reading::after(clock.now(), clock)
+    }
+
+    pub(crate) fn time(self) -> Timestamp {
+        self.clock
+    }
+
+    /// The time that has passed since this reading, by the steady clock if there is one.
+    pub(crate) fn elapsed(self, clock: &dyn Clock) -> Duration {
+        clock
+            .steady()
+            .zip(self.steady)
+            .map_or_else(|| clock.now().since(self.clock), |(now, then)| now.saturating_sub(then))
     }
 
     /// Returns true if the clock has been set back since this reading.

@@ -78,6 +78,10 @@ impl<L: Evict + Send + Sync + 'static> Disk for FewFiles<L> {
         self.disk.space()
     }
 
+    fn inodes(&self) -> Option<(u64, u64)> {
+        self.disk.inodes()
+    }
+
     fn is_read_only(&self) -> bool {
         self.disk.is_read_only()
     }

@@ -110,7 +110,7 @@ impl<L: PinnedLog> RetentionPins<L> {
         if !entry::is_key(key) {
             return;
         }
-        let cursor = value.and_then(|value| entry::decode(entry::parse_key(key)?, value));
+        let cursor = value.and_then(|value| entry::decode_cursor(key, value));
         let is_group = cursor.as_ref().is_some_and(|cursor| !cursor.group.is_empty());
         let position = cursor.map(|cursor| cursor.info.position);
         let key = Bytes::copy_from_slice(key);

@@ -5,8 +5,9 @@ use std::task::{Context, Poll, Waker};
 use netchan_proto::{Durability, Offset};
 
 use super::committer::Effort;
-use super::handle::Log;
+use super::handle::{Log, LogCore};
 use super::results::{ChangeCount, Watermark};
+use super::waiters::wake_all;
 use crate::LogError;
 use crate::sync::locked;
 
@@ -74,6 +75,14 @@ impl Log {
         Poll::Pending
     }
 
+    /// Has the watchers of ends report this log again.
+    #[doc(hidden)]
+    pub fn wake_watchers(&self) {
+        let mut wake = Vec::new();
+        locked(&self.0.state).changed(&mut wake);
+        wake_all(wake);
+    }
+
     /// Ready when the queue has space again, or the log has failed; then the next append returns the error.
     pub fn poll_capacity(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = locked(&self.0.state);
@@ -82,5 +91,11 @@ impl Log {
         }
         state.waiters.capacity.register(cx.waker());
         Poll::Pending
+    }
+}
+
+impl LogCore {
+    pub(crate) fn wake_at_change(&self, waker: &Waker) {
+        locked(&self.state).waiters.changed.register(waker);
     }
 }

@@ -138,6 +138,13 @@ impl Recovery<'_> {
         self.past.idle.filter(|_| end.lost_to.is_none()).filter(is_same)
     }
 
+    /// Returns true if the newest segment has just the batches that were durable when the log was closed, so that it needs no sync.
+    fn is_as_closed(&self, end: &LogEnd) -> bool {
+        let found =
+            CloseNote { durable: end.at.offset, last_batch: end.last_batch, is_sealed: end.seal.is_some() };
+        found == self.past.closed && end.last_batch > 0 && end.lost_to.is_none()
+    }
+
     fn times(&self, end: &LogEnd) -> LogClock {
         if let Some(idle) = self.idle(end) {
             let mut times = idle.times.clone();
@@ -232,6 +239,10 @@ impl Recovery<'_> {
                 Err(error) if error.kind() != io::ErrorKind::InvalidInput => Err(io("syncing")(error)),
                 _ => Ok(Some((file, end))),
             };
+        }
+        if self.is_as_closed(&end) && file.size().is_ok_and(|size| size == end.at.pos) {
+            self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
+            return Ok(Some((file, end)));
         }
         if !is_certain {
             end.pending_tail = self.cut_torn_tail(segment, &*file, end.at)?;

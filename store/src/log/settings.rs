@@ -136,6 +136,11 @@ impl LogCore {
         meta::replace(&*self.env.disk, &self.dir, "meta", &self.meta(options, start, content).encode())
     }
 
+    pub(crate) fn current_meta(&self) -> Meta {
+        let options = locked(&self.writer).options;
+        self.meta(options, locked(&self.state).start, self.content.get().cloned())
+    }
+
     pub(super) fn meta(&self, options: LogOptions, start: Offset, content: Option<Content>) -> Meta {
         Meta { name: self.name.clone(), id: self.id, created: self.created, options, start, content }
     }

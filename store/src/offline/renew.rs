@@ -20,6 +20,7 @@ use crate::meta::{self, Meta, failed, join};
 use crate::state_log::{Change, NOTE};
 use crate::store::close_note_key;
 use crate::store::directory::{self, COPY};
+use crate::store::shared_sync::SharedSync;
 use crate::{ClusterFile, StateLog, Store, StoreError, StoreOptions, cursor_entry};
 
 /// Files that belong to the old identity: the node's key for TLS, and the list of its clones.
@@ -82,7 +83,7 @@ fn renew(
     translate(&ids).map_err(failed("changing", "the files that name a log"))?;
     for (&old, &new) in &ids {
         if !directory::is_moved(disk, old) {
-            directory::delete(disk, old)?;
+            directory::delete(disk, old, &SharedSync::default())?;
         }
         let copy = copy_path(old);
         disk.rename(&copy, &directory::path(new)).map_err(failed("renaming", &copy))?;

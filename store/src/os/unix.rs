@@ -59,6 +59,10 @@ pub(crate) fn space(dir: &Path) -> io::Result<(u64, u64)> {
     Ok((bytes(stat.f_blocks), bytes(stat.f_bavail)))
 }
 
+pub(crate) fn inodes(dir: &Path) -> Option<(u64, u64)> {
+    rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_files > 0).map(|stat| (stat.f_favail, stat.f_files))
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }

@@ -65,6 +65,10 @@ pub(crate) fn space(dir: &Path) -> io::Result<(u64, u64)> {
     fs4::statvfs(dir).map(|stats| (stats.total_space(), stats.available_space()))
 }
 
+pub(crate) fn inodes(_: &Path) -> Option<(u64, u64)> {
+    None
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     open_dir_for_writing(dir).is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }

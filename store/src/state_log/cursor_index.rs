@@ -9,7 +9,7 @@ use netchan_proto::wire::{CursorInfo, CursorKey};
 use netchan_proto::{ChannelName, CursorName, Timestamp};
 
 use super::{Change, Values};
-use crate::cursor_entry::{self as entry, StoredCursor};
+use crate::cursor_entry::{self as entry, StoredCursor, decode_cursor};
 use crate::table_sizes::table_sizes;
 
 /// Begins the key of a first use. The cursor's name follows.
@@ -18,7 +18,8 @@ const FIRST_USE: &[u8] = b"store/first-use/";
 /// All but `channels` and `limit` is derived from the values of the state log.
 #[derive(Default)]
 pub(crate) struct CursorIndex {
-    pub(super) channels: HashSet<ChannelName>,
+    /// The existing channels, each with the number of its cursors.
+    pub(super) channels: HashMap<ChannelName, usize>,
     /// The number of cursors that these channels have, and may have.
     pub(crate) living: usize,
     pub(crate) limit: usize,
@@ -66,12 +67,9 @@ impl FirstUse {
     }
 }
 
-fn decode_cursor(key: &[u8], value: &[u8]) -> Option<StoredCursor> {
-    entry::decode(entry::parse_key(key)?, value)
-}
-
 impl CursorIndex {
     pub(super) fn new(channels: HashSet<ChannelName>) -> CursorIndex {
+        let channels = channels.into_iter().map(|name| (name, 0)).collect();
         CursorIndex { channels, limit: table_sizes().node_cursors, ..CursorIndex::default() }
     }
 
@@ -80,7 +78,11 @@ impl CursorIndex {
     }
 
     pub(crate) fn has_room_in(&self, channel: &ChannelName) -> bool {
-        self.living < self.limit || !self.channels.contains(channel)
+        self.living < self.limit || !self.channels.contains_key(channel)
+    }
+
+    pub(crate) fn most_in_a_channel(&self) -> usize {
+        self.channels.values().copied().max().unwrap_or(0)
     }
 
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
@@ -91,7 +93,8 @@ impl CursorIndex {
         let CursorInfo { key, created, .. } = &cursor.info;
         let (count, first) = self.names.entry(key.cursor.clone()).or_insert((0, *created));
         (*count, *first) = (*count + 1, (*first).min(*created));
-        if self.channels.contains(&key.channel) {
+        if let Some(count) = self.channels.get_mut(&key.channel) {
+            *count += 1;
             self.living += 1;
         } else {
             self.orphans.insert(cursor.into());
@@ -108,7 +111,9 @@ impl CursorIndex {
             Some((count @ 2.., _)) => *count -= 1,
             _ => drop(self.names.remove(&cursor.info.key.cursor)),
         }
+        let count = self.channels.get_mut(&cursor.info.key.channel);
         if !self.orphans.remove(&cursor.into()) {
+            count.into_iter().for_each(|count| *count -= 1);
             self.living -= 1;
         }
     }

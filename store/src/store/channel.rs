@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, LogId, Offset, Partitions};
+use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Partitions, Settings};
 
 use super::creation_order::CreationOrder;
+use super::lifetime::{Expiry, Uses};
 use super::{Store, directory};
 use crate::disk::Disk;
 use crate::log::{CloseNote, IdleLog, Log, Past, Reading, size_limits};
 use crate::meta::{self, Meta};
+use crate::state_log::NOTE;
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError};
 
@@ -27,6 +29,9 @@ pub(super) struct Channels {
 /// One channel. Its slot is locked while it is created, opened or deleted, which blocks on the disk. The lock of [`Channels`] is taken
 /// after it.
 pub(super) struct Channel {
+    pub(super) id: LogId,
+    /// It is never locked during a disk operation.
+    pub(super) uses: Mutex<Uses>,
     pub(super) exists: AtomicBool,
     pub(super) slot: Mutex<Slot>,
     /// Its size on disk when that was last determined; 0 before.
@@ -41,6 +46,11 @@ pub(super) struct Slot {
     pub(super) log: Option<Log>,
     /// Takes its place once it was closed for being idle.
     pub(super) idle: Option<Box<IdleLog>>,
+    /// The description from its files, while it has never been open.
+    pub(super) listed: Option<Box<LogInfo>>,
+    /// Reports a change of the open log to the watchers.
+    pub(super) reporter: Option<Waker>,
+    pub(super) expiry: Option<Box<Expiry>>,
     /// The log was asked for since its last deadline.
     pub(super) was_used: bool,
     /// Somebody has got the log. An opening for retention does not count, so the first caller still sets the options.
@@ -52,9 +62,17 @@ pub(super) struct Slot {
     durable: Offset,
 }
 
+impl Slot {
+    pub(super) fn closed_info(&self) -> Option<&LogInfo> {
+        self.idle.as_ref().map(|idle| &idle.info).or(self.listed.as_deref())
+    }
+}
+
 impl Channel {
-    pub(super) fn new(meta: Meta, exists: bool) -> Arc<Channel> {
+    pub(super) fn new(meta: Meta, exists: bool, expiry: Option<Expiry>) -> Arc<Channel> {
         Arc::new(Channel {
+            id: meta.id,
+            uses: Mutex::default(),
             exists: AtomicBool::new(exists),
             bytes: AtomicU64::new(0),
             partitions: meta::partition_count(&meta.options),
@@ -62,6 +80,9 @@ impl Channel {
                 meta,
                 log: None,
                 idle: None,
+                listed: None,
+                reporter: None,
+                expiry: expiry.map(Box::new),
                 was_used: false,
                 was_returned: false,
                 is_deleted: false,
@@ -91,6 +112,16 @@ impl Channel {
 }
 
 impl Store {
+    /// The channel of this name, if it exists.
+    pub(super) fn channel(&self, name: &ChannelName) -> Option<Arc<Channel>> {
+        locked(&self.0.channels).by_name.get(name).filter(|channel| channel.exists()).cloned()
+    }
+
+    /// All channels, also those that are being created.
+    pub(super) fn all_channels(&self) -> Vec<Arc<Channel>> {
+        locked(&self.0.channels).by_name.values().cloned().collect()
+    }
+
     /// Opens the channel's log, and creates the channel if it does not exist. `options` apply to a new channel, and to the first opening
     /// of its log since the store was opened, which saves them. Later calls leave them as they are. A log that has failed is opened
     /// again. For a partition, all missing partitions are created. Blocks on the disk.
@@ -102,24 +133,41 @@ impl Store {
         if name.partition().is_some() {
             self.create_partitions_of(name, options)?;
         }
-        self.create_or_open_one(name, options)
+        self.create_expiring(name, options, &Settings::default())
     }
 
-    pub(super) fn create_or_open_one(
+    /// As [`create_or_open`](Self::create_or_open) for a channel without partitions. A new one gets the
+    /// [expiry](Self::change_expiry) among `settings`.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub fn create_expiring(
         &self,
         name: &ChannelName,
         options: &LogOptions,
+        settings: &Settings,
     ) -> Result<Log, StoreError> {
         loop {
             let channel = self.reserve(&mut locked(&self.0.channels), name, options)?;
             let mut slot = locked(&channel.slot);
-            if slot.must_delete {
-                self.delete_slot(&channel, &mut slot)?;
+            self.delete_if_due(&channel, &mut slot)?;
+            if slot.is_deleted {
+                continue;
             }
-            if !slot.is_deleted {
-                return self.open_slot(&channel, &mut slot, Some(options));
+            if !channel.exists() && settings.expires() {
+                // It comes first, so that no crash leaves a channel without it.
+                let stored =
+                    self.set_expiry(&channel, &mut slot, settings).and_then(|()| self.0.state.sync());
+                stored.inspect_err(|_| self.give_up_name(&mut slot))?;
             }
+            return self.open_slot(&channel, &mut slot, Some(options));
         }
+    }
+
+    /// Frees the reserved name of a channel that was not created.
+    pub(super) fn give_up_name(&self, slot: &mut Slot) {
+        slot.is_deleted = true;
+        locked(&self.0.channels).by_name.remove(&slot.meta.name);
     }
 
     /// The channel of this name. If it does not exist, reserves the name, and the caller creates the channel.
@@ -142,7 +190,7 @@ impl Store {
         let partitions = name.partition().and(options.partitions);
         let options = LogOptions { partitions, ..*options };
         let meta = Meta { name: name.clone(), id, created, options, start: Offset::ZERO, content: None };
-        let channel = Channel::new(meta, false);
+        let channel = Channel::new(meta, false, None);
         channels.by_name.insert(name.clone(), Arc::clone(&channel));
         Ok(channel)
     }
@@ -160,9 +208,7 @@ impl Store {
             }
         };
         let mut slot = locked(&channel.slot);
-        if slot.must_delete {
-            self.delete_slot(&channel, &mut slot)?;
-        }
+        self.delete_if_due(&channel, &mut slot)?;
         if slot.is_deleted || !channel.exists() {
             return Ok(None);
         }
@@ -171,7 +217,7 @@ impl Store {
 
     /// Opens the channels that have these logs.
     pub(crate) fn open_logs(&self, logs: &BTreeSet<LogId>) -> Result<(), StoreError> {
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        let channels = self.all_channels();
         for channel in channels {
             let mut slot = locked(&channel.slot);
             if logs.contains(&slot.meta.id) {
@@ -212,9 +258,13 @@ impl Store {
                 return Ok(log.clone());
             }
             slot.durable = slot.durable.max(log.durable());
-            // The log may have changed its settings since it was opened.
-            slot.meta =
-                directory::meta(&*self.0.env.disk, slot.meta.id)?.unwrap_or_else(|| slot.meta.clone());
+            // The log may have changed its settings since it was opened. After a failure, only its file tells how far that got.
+            slot.meta = if log.0.is_poisoned() {
+                directory::meta(&*self.0.env.disk, slot.meta.id)?.unwrap_or_else(|| slot.meta.clone())
+            } else {
+                log.0.current_meta()
+            };
+            self.0.changes.note(&slot.meta.name);
         }
         slot.log = None;
         let is_new = !channel.exists();
@@ -226,6 +276,7 @@ impl Store {
         let dir = directory::path(slot.meta.id);
         let opened = self.load(slot, None);
         slot.was_returned |= opened.is_ok();
+        self.hasten_deadline(channel, slot);
         if is_new {
             // Also if its log cannot be opened for now: the channel's directory is durable.
             tracing::info!(channel = %slot.meta.name, path = dir, "created a channel");
@@ -241,17 +292,17 @@ impl Store {
         let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
         let past = Past { closed, idle: slot.idle.as_deref(), clock };
         let log = Log(crate::log::open(env, &directory::path(meta.id), meta, past)?);
-        (slot.log, slot.idle) = (Some(log.clone()), None);
+        log.0.wake_at_change(slot.reporter.insert(self.0.changes.waker(meta.name.clone())));
+        (slot.log, slot.idle, slot.listed) = (Some(log.clone()), None, None);
         Ok(log)
     }
 
     fn create_directory(&self, slot: &mut Slot) -> Result<(), StoreError> {
         let disk = &*self.0.env.disk;
-        directory::create(disk, &slot.meta).inspect_err(|_| {
+        directory::create(disk, &slot.meta, &self.0.entries).inspect_err(|_| {
             // The next attempt creates another directory.
             directory::remove_uncreated(disk, slot.meta.id);
-            slot.is_deleted = true;
-            locked(&self.0.channels).by_name.remove(&slot.meta.name);
+            self.give_up_name(slot);
         })
     }
 
@@ -283,10 +334,11 @@ impl Store {
         }
         let watching = channels.created.add(meta.name.clone(), meta.id);
         drop(channels);
+        self.0.changes.note(&meta.name);
         waiting.into_iter().chain(watching).for_each(Waker::wake);
     }
 
-    /// Deletes a channel and its files. A channel that is created with the same name later has another identity. Blocks on the disk.
+    /// Deletes a channel with its files and notes. A channel that is created with the same name later has another identity. Blocks on the disk.
     ///
     /// # Errors
     /// [`StoreError::NoChannel`]; [`StoreError::Io`]: the channel may exist again when the store is next opened. If it may be gone by
@@ -304,15 +356,16 @@ impl Store {
         if self.0.env.is_read_only {
             return Err(meta::read_only(&directory::path(slot.meta.id)));
         }
-        if let Some(log) = slot.log.take() {
-            log.0.begin_delete();
-        }
         self.delete_slot(&channel, &mut slot)
     }
 
-    fn delete_slot(&self, channel: &Channel, slot: &mut Slot) -> Result<(), StoreError> {
+    pub(super) fn delete_slot(&self, channel: &Channel, slot: &mut Slot) -> Result<(), StoreError> {
+        if let Some(log) = slot.log.take() {
+            log.0.begin_delete();
+        }
         let (disk, id, name) = (&*self.0.env.disk, slot.meta.id, &slot.meta.name);
-        directory::delete(disk, id).inspect_err(|_| slot.must_delete = directory::is_moved(disk, id))?;
+        directory::delete(disk, id, &self.0.entries)
+            .inspect_err(|_| slot.must_delete = directory::is_moved(disk, id))?;
         tracing::info!(channel = %name, %id, "deleted a channel");
         slot.is_deleted = true;
         channel.exists.store(false, Ordering::Release);
@@ -324,10 +377,12 @@ impl Store {
         channels.by_name.remove(name);
         channels.created.remove(id);
         drop(channels);
-        let key = super::close_note_key(id);
+        self.0.changes.note(name);
+        let prefixes = [super::close_note_key(id), [NOTE, &id.0].concat()];
         // Any change also drops the orphans that are too many now.
         let removed = self.0.state.change(|values| {
-            Ok::<_, StoreError>(((), values.get(&key).map(|_| (key, None)).into_iter().collect()))
+            let notes = prefixes.iter().flat_map(|prefix| values.scan_after(prefix, None));
+            Ok::<_, StoreError>(((), notes.map(|(key, _)| (key.to_vec(), None)).collect()))
         });
         if let Err(error) = removed {
             // The note of a log that does not exist is never read.

@@ -5,6 +5,7 @@ use std::io;
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
 use super::identity::Identities;
+use super::shared_sync::SharedSync;
 use crate::disk::{Disk, Open, if_found};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
@@ -65,7 +66,7 @@ pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
     // A process that created or deleted a channel may have been killed before it synced the directory.
     let is_read_only = disk.is_read_only();
     if !is_read_only {
-        disk.sync_dir("channels").map_err(failed("syncing", "channels"))?;
+        sync_entries(disk)?;
     }
     let mut metas = Vec::new();
     let names = disk.list("channels").map_err(failed("listing", "channels"))?;
@@ -191,10 +192,14 @@ pub(super) fn bytes(disk: &dyn Disk, id: LogId) -> u64 {
 }
 
 /// Creates a channel's directory and meta durably. From then on the channel exists.
-pub(super) fn create(disk: &dyn Disk, meta: &Meta) -> Result<(), StoreError> {
+pub(super) fn create(disk: &dyn Disk, meta: &Meta, entries: &SharedSync) -> Result<(), StoreError> {
     let dir = path(meta.id);
     disk.create_dir(&dir).map_err(failed("creating", &dir))?;
     meta::replace(disk, &dir, "meta", &meta.encode())?;
+    entries.run(|| sync_entries(disk))
+}
+
+fn sync_entries(disk: &dyn Disk) -> Result<(), StoreError> {
     disk.sync_dir("channels").map_err(failed("syncing", "channels"))
 }
 
@@ -220,20 +225,20 @@ pub(crate) fn is_marked(disk: &dyn Disk, id: LogId) -> bool {
 /// Marks a channel as deleted, durably, and then removes its directory and the mark.
 fn delete_in_place(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
     let (dir, mark) = (path(id), path(id) + DELETED);
-    let sync = || disk.sync_dir("channels").map_err(failed("syncing", "channels"));
+
     disk.create_dir(&mark).map_err(failed("creating", &mark))?;
-    sync()?;
+    sync_entries(disk)?;
     if if_found(disk.list(&dir)).map_err(failed("listing", &dir))?.is_some() {
         // A bucket drops the whole channel with its meta.
         if_found(disk.remove_file(&join(&dir, "meta"))).map_err(failed("removing", &dir))?;
         remove_dir_all(disk, &dir)?;
-        sync()?;
+        sync_entries(disk)?;
     }
     disk.remove_dir(&mark).map_err(failed("removing", &mark))
 }
 
 /// Renames a channel's directory durably, so that the channel no longer exists, and removes it.
-pub(crate) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
+pub(crate) fn delete(disk: &dyn Disk, id: LogId, entries: &SharedSync) -> Result<(), StoreError> {
     let dir = path(id);
     let trash = format!("{dir}{TRASH}");
     if is_marked(disk, id) {
@@ -247,7 +252,7 @@ pub(crate) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => return delete_in_place(disk, id),
         renamed => renamed.map_err(failed("setting aside", &dir))?,
     }
-    disk.sync_dir("channels").map_err(failed("syncing", "channels"))?;
+    entries.run(|| sync_entries(disk))?;
     if let Err(error) = remove_dir_all(disk, &trash) {
         tracing::warn!(trash, %error, "cannot remove a deleted channel's files: the next start does");
     }

@@ -1,13 +1,13 @@
 //! Lists of channels, and the store's counters.
 
 use std::ops::Bound;
-use std::sync::Arc;
+
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::Counter;
 use netchan_proto::{ChannelName, LogInfo};
 
-use super::channel::Channel;
+use super::channel::{Channel, Slot};
 use super::{Store, directory};
 use crate::StoreError;
 use crate::sync::locked;
@@ -39,7 +39,8 @@ impl Store {
             later.find(|(name, channel)| matches(name) && channel.exists()).map(|(name, _)| name.clone())
         };
         let names = std::iter::successors(next(after), |name| next(Some(name)));
-        let infos = names.filter_map(|name| match self.info(&name) {
+        let info = |channel: &Channel| self.info(channel, &mut locked(&channel.slot));
+        let infos = names.filter_map(|name| match info(&*self.channel(&name)?) {
             Ok(info) => info,
             Err(error) => {
                 tracing::warn!(channel = %name, %error, "cannot open a channel: leaving it out of a list");
@@ -50,14 +51,12 @@ impl Store {
     }
 
     /// Describes a channel, if it exists. Opens its log only if that was not closed cleanly.
-    fn info(&self, name: &ChannelName) -> Result<Option<LogInfo>, StoreError> {
-        let Some(channel) = locked(&self.0.channels).by_name.get(name).cloned() else { return Ok(None) };
-        let mut slot = locked(&channel.slot);
+    pub(super) fn info(&self, channel: &Channel, slot: &mut Slot) -> Result<Option<LogInfo>, StoreError> {
         if slot.is_deleted || slot.must_delete || !channel.exists() {
             return Ok(None);
         }
-        if let Some(idle) = &slot.idle {
-            return Ok(Some(idle.info.clone()));
+        if let Some(info) = slot.closed_info() {
+            return Ok(Some(info.clone()));
         }
         // A list is no use of a log: monitoring would keep all of them open.
         if let Some(log) =
@@ -70,12 +69,17 @@ impl Store {
         {
             let dir = directory::path(slot.meta.id);
             match crate::log::info_without_opening(&*self.0.env.disk, &dir, &slot.meta, closed) {
-                Ok(Some(info)) => return Ok(Some(info)),
+                Ok(Some(info)) => {
+                    slot.listed = Some(Box::new(info.clone()));
+                    return Ok(Some(info));
+                }
                 Ok(None) => {}
-                Err(error) => tracing::debug!(channel = %name, %error, "opening a log to describe it"),
+                Err(error) => {
+                    tracing::debug!(channel = %slot.meta.name, %error, "opening a log to describe it")
+                }
             }
         }
-        self.open_slot(&channel, &mut slot, None).map(|log| Some(log.info()))
+        self.open_slot(channel, slot, None).map(|log| Some(log.info()))
     }
 
     /// Counters of what the logs did since the store was opened, and of the space they take. Opens no log. Asks the disk for the
@@ -83,7 +87,7 @@ impl Store {
     pub fn counters(&self) -> Vec<(Counter, u64)> {
         let mut counters = Vec::new();
         self.0.env.counters.report(&mut counters);
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        let channels = self.all_channels();
         let (mut existing, mut open, mut bytes) = (0, 0, 0);
         for channel in channels.iter().filter(|channel| channel.exists()) {
             let (is_open, size) = channel.size(&*self.0.env.disk);
@@ -99,7 +103,12 @@ impl Store {
             counters.push((Counter::CURSORS, index.living as u64));
             counters.push((Counter::CURSORS_LIMIT, index.limit as u64));
             counters.push((Counter::CURSORS_ORPHANED, index.orphans() as u64));
+            counters.push((Counter::CHANNEL_CURSORS_MAX, index.most_in_a_channel() as u64));
+            counters.push((Counter::STATE_SIZE, values.bytes() as u64));
         });
+        if let Some((free, all)) = self.0.env.disk.inodes() {
+            counters.extend([(Counter::VOLUME_INODES_FREE, free), (Counter::VOLUME_INODES_LIMIT, all)]);
+        }
         if let Ok(space) = self.0.env.disk.space() {
             counters.extend([(Counter::VOLUME_FREE, space.free), (Counter::VOLUME_TOTAL, space.total)]);
         }

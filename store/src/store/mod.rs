@@ -11,10 +11,12 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `directory`, `identity` | the files and directories, and the identities in them |
+//! | `directory`, `identity`, `shared_sync` | the files and directories, the identities in them, and their syncs |
 //! | `creation_order` | channels in the order of their creation |
 //! | `channel`, `partitions` | creates, opens and deletes channels |
 //! | `upkeep` | closes idle logs, and opens others for retention by age |
+//! | `expiry`, `lifetime` | deletes channels whose time is over |
+//! | `ends`, `changes` | reports the channels whose ends have moved |
 //! | `list`, `watch` | lists channels; waits for new ones |
 //! | `settings` | a channel's settings, read beside a store |
 //! | `ahead` | channels whose times are ahead of the clock, read beside a store |
@@ -41,19 +43,29 @@ use crate::sync::{Mutex, locked};
 use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, reserve};
 
 pub(crate) mod ahead;
+mod changes;
 mod channel;
 mod creation_order;
 pub(crate) mod directory;
+mod ends;
+mod expiry;
 pub(crate) mod identity;
+mod lifetime;
 mod list;
 mod partitions;
 pub(crate) mod settings;
+pub(crate) mod shared_sync;
 mod upkeep;
 mod watch;
 
+use changes::ChangeOrder;
 use channel::{Channel, Channels};
 pub use creation_order::{CreatedChannels, CreationTicket};
+pub use ends::EndWatcher;
+pub use expiry::ChannelUse;
 use identity::Identities;
+use lifetime::Expiry;
+use shared_sync::SharedSync;
 
 /// The state log's prefix for the notes of how logs ended when they were closed. The log's id follows.
 pub(crate) const DURABLE_KEY: &str = "store/durable/";
@@ -83,6 +95,10 @@ struct Inner {
     state: StateLog,
     cursors: Cursors,
     channels: Mutex<Channels>,
+    changes: Arc<ChangeOrder>,
+    /// Syncs the directory `channels`.
+    entries: SharedSync,
+    applies_time_limits: AtomicBool,
     identities: Mutex<Identities>,
     is_closed: AtomicBool,
     /// Held while the store is being closed.
@@ -178,7 +194,13 @@ impl Store {
         }
         tracing::info!(disk = ?env.disk, %node, channels = metas.len(), "opened the data directory");
         let created = metas.iter().map(|meta| (meta.name.clone(), meta.id)).collect();
-        let by_name = metas.into_iter().map(|meta| (meta.name.clone(), Channel::new(meta, true))).collect();
+        let by_name = metas
+            .into_iter()
+            .map(|meta| {
+                let expiry = state.get(&Expiry::key(meta.id)).and_then(|value| Expiry::decode(&value));
+                (meta.name.clone(), Channel::new(meta, true, expiry))
+            })
+            .collect();
         let store = Store(Arc::new(Inner {
             env,
             node,
@@ -186,6 +208,9 @@ impl Store {
             cursors: Cursors::new(&state),
             state,
             channels: Mutex::new(Channels { by_name, created, ..Channels::default() }),
+            changes: Arc::default(),
+            entries: SharedSync::default(),
+            applies_time_limits: AtomicBool::new(false),
             identities: Mutex::new(identities),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),
@@ -237,7 +262,7 @@ impl Store {
         if self.0.is_closed.swap(true, Ordering::AcqRel) {
             return;
         }
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        let channels = self.all_channels();
         for channel in &channels {
             // The threads end when nothing is queued, which appends could delay forever.
             if let Some(log) = &locked(&channel.slot).log {
@@ -248,7 +273,11 @@ impl Store {
         self.0.env.committer.join();
         let mut notes = Vec::new();
         for channel in channels {
-            let slot = locked(&channel.slot);
+            let mut slot = locked(&channel.slot);
+            // A channel that was read until a moment ago stays marked as in use, since this stop may have ended that read.
+            if locked(&channel.uses).last.is_none() && self.0.applies_time_limits.load(Ordering::Relaxed) {
+                self.save_use(&channel, &mut slot);
+            }
             if let Some(log) = &slot.log {
                 let note = log.0.close();
                 if !log.0.is_poisoned() && self.close_note(log.id()) != Some(note) {
@@ -273,7 +302,7 @@ impl Store {
     /// After [`close`](Self::close): the first channel with records that could not be made durable, the offset of the first of them,
     /// and the cause.
     pub fn lost_at_close(&self) -> Option<(ChannelName, Offset, LogError)> {
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        let channels = self.all_channels();
         channels.iter().find_map(|channel| {
             let log = locked(&channel.slot).log.clone()?;
             log.0.lost().map(|(from, cause)| (log.name().clone(), from, cause))
@@ -283,7 +312,7 @@ impl Store {
     /// Returns true if a log cannot write its queue for now, so that [`close`](Self::close) would lose records. May wait for the disk.
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        let channels = self.all_channels();
         channels.iter().any(|channel| {
             let log = locked(&channel.slot).log.clone();
             matches!(log.and_then(|log| log.0.lost()), Some((_, LogError::Stalled { .. })))

@@ -8,7 +8,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, Partitions};
+use netchan_proto::{ChannelName, Partitions, Settings};
 
 use super::channel::{Channel, Channels};
 use super::{Store, directory};
@@ -184,16 +184,14 @@ impl Store {
         }
         let name = slot.meta.name.clone();
         drop(slot);
-        self.create_or_open_one(&name, options).map(drop)
+        self.create_expiring(&name, options, &Settings::default()).map(drop)
     }
 
     /// Releases the reserved name of a channel that was not created.
     fn release_name(&self, channel: &Channel) {
         let mut slot = locked(&channel.slot);
-        if channel.exists() || slot.is_deleted {
-            return;
+        if !channel.exists() && !slot.is_deleted {
+            self.give_up_name(&mut slot);
         }
-        slot.is_deleted = true;
-        locked(&self.0.channels).by_name.remove(&slot.meta.name);
     }
 }

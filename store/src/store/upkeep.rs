@@ -1,14 +1,17 @@
-//! The work that is due at a channel's deadline: closes its log if that is idle, or opens it for retention by age.
+//! The work that is due at a channel's deadline: closes its log if that is idle, opens it for retention by age, or lets it expire.
 //!
-//! Every open log has a deadline. A closed one has a deadline only while records of it will become too old.
+//! Every open log has a deadline. A closed one has a deadline only if it will expire, or records of it will become too old.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use netchan_proto::{ChannelName, Timestamp};
 
 use super::channel::{Channel, Slot};
+use super::lifetime::IN_USE;
 use super::{Store, close_note_key};
+use crate::StoreError;
 use crate::log::Log;
 use crate::sync::locked;
 
@@ -25,23 +28,40 @@ impl Store {
         });
     }
 
-    /// From now on, applies the maximum age also to the channels that nobody has opened. A program that only looks into a directory,
-    /// which may be a backup, should not call it. The first logs are opened after [`idle_after`](crate::StoreOptions::idle_after).
-    pub fn trim_unopened(&self) {
-        let now = self.0.env.options.clock.now();
-        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
-        for channel in channels {
-            // A log that is or was open has its deadline.
-            let Slot { meta, log: None, idle: None, .. } = &*locked(&channel.slot) else { continue };
-            let Some(age) = meta.options.retention.max_age else { continue };
-            // Nothing is due before the first segment has half that age. A time in the future says nothing.
-            let left = if meta.created > now {
-                Duration::ZERO
-            } else {
-                (age / 2).saturating_sub(now.since(meta.created))
-            };
-            self.0.env.committer.set_deadline(&meta.name, now, left.max(self.0.env.options.idle_after));
+    /// From now on, lets channels expire, and applies the maximum age also to those that nobody has opened. A program that only looks into
+    /// a directory, which may be a backup, should not call it. That work begins after [`idle_after`](crate::StoreOptions::idle_after).
+    pub fn apply_time_limits(&self) {
+        if self.0.env.is_read_only || self.0.applies_time_limits.swap(true, Ordering::Relaxed) {
+            return;
         }
+        let now = self.0.env.options.clock.now();
+        for channel in self.all_channels() {
+            let slot = locked(&channel.slot);
+            if let Some(left) = self.first_deadline(&channel, &slot, now) {
+                self.0.env.committer.set_deadline(
+                    &slot.meta.name,
+                    now,
+                    left.max(self.0.env.options.idle_after),
+                );
+            }
+        }
+    }
+
+    fn first_deadline(&self, channel: &Channel, slot: &Slot, now: Timestamp) -> Option<Duration> {
+        if slot.log.is_some() || slot.expiry.as_ref().is_some_and(|expiry| expiry.used == IN_USE) {
+            return Some(Duration::ZERO);
+        }
+        // Nothing is due before the first segment has half the maximum age. A time in the future says nothing.
+        let age = if slot.meta.created > now { Duration::MAX } else { now.since(slot.meta.created) };
+        let trim_in = slot.meta.options.retention.max_age.map(|max_age| (max_age / 2).saturating_sub(age));
+        trim_in.into_iter().chain(self.time_to_expiry(channel, slot)).min()
+    }
+
+    /// Opens a log that nobody has asked for.
+    pub(super) fn load_for_upkeep(&self, slot: &mut Slot) -> Result<Log, StoreError> {
+        // A clock that was ahead at the start would make the records too old.
+        let clock = Some(self.0.opened).filter(|opened| !opened.is_ahead_of(&*self.0.env.options.clock));
+        self.load(slot, clock)
     }
 
     fn on_deadline(&self, name: &ChannelName, now: Timestamp) {
@@ -50,8 +70,17 @@ impl Store {
         let Ok(mut slot) = channel.slot.try_lock() else {
             return self.0.env.committer.set_deadline(name, now, self.0.env.options.idle_after);
         };
-        if channel.exists() && !slot.must_delete {
-            match self.maintain(&mut slot, now) {
+        if let Err(error) = self.delete_if_due(&channel, &mut slot) {
+            tracing::warn!(channel = %name, %error, "cannot delete a channel; trying again later");
+            self.0.env.committer.set_deadline(
+                name,
+                now,
+                self.0.env.options.idle_after.saturating_mul(RETRY_FACTOR),
+            );
+        } else if channel.exists() && !slot.must_delete {
+            self.save_use(&channel, &mut slot);
+            match self.time_to_expiry(&channel, &slot).into_iter().chain(self.maintain(&mut slot, now)).min()
+            {
                 Some(after) => self.0.env.committer.set_deadline(name, now, after),
                 None => self.0.env.committer.remove_deadline(name),
             }
@@ -71,10 +100,7 @@ impl Store {
             Some(_) => {}
             None if slot.meta.options.retention.max_age.is_none() => return None,
             None => {
-                // A clock that was ahead at the start would make the records too old.
-                let clock =
-                    Some(self.0.opened).filter(|opened| !opened.is_ahead_of(&*self.0.env.options.clock));
-                if let Err(error) = self.load(slot, clock) {
+                if let Err(error) = self.load_for_upkeep(slot) {
                     tracing::warn!(channel = %slot.meta.name, %error, "cannot open a log to delete its old records");
                     return retry;
                 }
@@ -86,10 +112,10 @@ impl Store {
         if !self.checkpoint(log, now) || is_shared {
             return retry;
         }
-        let Some((meta, idle)) = log.close_idle(now) else { return retry };
+        let Some((meta, idle, trim_in)) = log.close_idle(now) else { return retry };
         tracing::debug!(channel = %meta.name, "closed an idle log");
-        let trim_in = idle.trim_in;
-        (slot.meta, slot.log, slot.idle) = (meta, None, Some(Box::new(idle)));
+
+        (slot.meta, slot.log, slot.reporter, slot.idle) = (meta, None, None, Some(Box::new(idle)));
         trim_in
     }
 

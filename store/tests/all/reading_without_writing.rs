@@ -146,6 +146,7 @@ fn a_torn_tail_is_set_aside_once_however_often_the_rest_of_the_recovery_fails() 
     disk.kill();
     let mut bytes = disk.contents(&path).unwrap();
     let last = bytes.iter().rposition(|&byte| byte != 0).unwrap();
+    bytes.resize(bytes.len().max(last + 40), 0);
     bytes[last + 8..last + 40].fill(7);
     disk.overwrite(&path, bytes);
     disk.set_full(true);

@@ -1,5 +1,8 @@
 //! Channels that nobody uses: their logs close, and their records still age.
 
+mod ends;
+mod expiry;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -50,7 +53,7 @@ impl Scene {
     fn killed(self) -> Scene {
         self.disk.kill();
         let scene = Scene::on(self.disk, self.clocks);
-        scene.store.trim_unopened();
+        scene.store.apply_time_limits();
         scene
     }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use netchan::{
-    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Offset, Position, ReaderKind,
-    Receiver, ReceiverBuilder, Sender, SenderBuilder, Start, Timestamp,
+    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Offset, Position, Receiver,
+    ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
 };
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore};
 use tokio::time::Instant;
@@ -79,7 +79,7 @@ impl Channel {
         beginning(&mut self.receiver(Start::Offset(offset)).window(1).open().await?, log)
     }
 
-    /// Restarts the time after which an idle channel expires.
+    /// Keeps the state in memory for a while.
     pub(super) fn touch(&self) {
         *lock(&self.used) = Instant::now();
     }
@@ -87,7 +87,7 @@ impl Channel {
     /// The state in memory, unless it is known to be outdated.
     pub(super) fn cached(&self) -> Option<Arc<State>> {
         let state = lock(&self.state).clone()?;
-        (!state.is_stale.load(Ordering::Relaxed) && !self.is_due(&state)).then_some(state)
+        (!state.is_stale.load(Ordering::Relaxed)).then_some(state)
     }
 
     /// For a read, which mostly need not wait for writes.
@@ -116,7 +116,7 @@ impl Channel {
         Ok((info.id == state.log).then_some(Found { state, info }))
     }
 
-    /// Brings the state up to date, and deletes the channel if it has expired.
+    /// Brings the state up to date.
     pub(super) async fn load(&self, _alone: &RwLockWriteGuard<'_, ()>) -> Result<Found, Error> {
         let mut info = self.node.info(&self.target).await.inspect_err(|error| {
             lock(&self.state)
@@ -129,11 +129,6 @@ impl Channel {
                 None => Arc::new(Box::pin(self.read_state(&mut info)).await?),
             };
         *lock(&self.state) = Some(Arc::clone(&state));
-        if self.is_due(&state) && self.has_expired(&state, &info).await? {
-            tracing::info!(channel = %self.name, "the channel has expired");
-            self.remove().await?;
-            return Err(Error::new(ErrorKind::NoChannel, "the channel has expired").about(&self.name));
-        }
         Ok(Found { state, info })
     }
 
@@ -156,9 +151,11 @@ impl Channel {
         let is_json = described.content.as_ref().is_some_and(|content| content.as_str() == "json");
         let media_type = if is_json { MediaType(JSON.to_owned()) } else { MediaType::bytes() };
         let is_blank = stored.is_none() && info.next == Offset::ZERO && !info.sealed;
+        let mut config = stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false });
+        config.expiry = self.apply_expiry(config.expiry, &described.settings).await?;
         Ok(State {
             log: info.id,
-            config: stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false }),
+            config,
             is_blank,
             has_content: described.content.is_some(),
             is_unsealable: described.settings.apply_to(&LogOptions::default()).unsealable,
@@ -169,43 +166,38 @@ impl Channel {
         })
     }
 
-    fn is_due(&self, state: &State) -> bool {
-        match state.config.expiry {
-            Expiry::Never => false,
-            Expiry::Idle(time) => lock(&self.used).elapsed() >= time,
-            Expiry::At(time) => Timestamp::from(SystemTime::now()) >= time,
+    /// Gives the expiry in the note to a channel that never had one, and returns the one that holds.
+    async fn apply_expiry(&self, noted: Expiry, actual: &Settings) -> Result<Expiry, Error> {
+        let Some(wanted) = noted.settings() else { return Ok(Expiry::of(actual)) };
+        if actual.iter().any(|(setting, _)| setting.is_expiry()) {
+            // The settings cut an idle time of centuries short.
+            return Ok(if Expiry::of(actual) == Expiry::of(&wanted) { noted } else { Expiry::of(actual) });
         }
-    }
-
-    /// For a channel that is due by its requests. Native senders, and all who are receiving or working, keep it from being idle.
-    async fn has_expired(&self, state: &State, info: &LogInfo) -> Result<bool, Error> {
-        let Expiry::Idle(time) = state.config.expiry else { return Ok(true) };
-        let (connected, groups) =
-            (self.node.readers(&self.target).await?, self.node.groups(&self.target).await?);
-        let is_read = connected.readers.iter().any(|reader| reader.kind == ReaderKind::Reads)
-            || groups.iter().any(|group| group.workers > 0);
-        let idle = if is_read { Duration::ZERO } else { connected.now.since(info.last_time) };
-        if idle < time {
-            let mut used = lock(&self.used);
-            *used = Instant::now().checked_sub(idle).unwrap_or_else(Instant::now).max(*used);
+        if wanted.expires_at().is_some_and(|date| date <= SystemTime::now().into()) {
+            self.node.delete(&self.target).await?;
+            return Err(Error::new(ErrorKind::NoChannel, "the channel has expired").about(&self.name));
         }
-        Ok(self.is_due(state))
+        match self.node.change(&self.target, wanted).await {
+            // An earlier release may hold the data directory. The next import takes the note.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::Denied | ErrorKind::Unsupported | ErrorKind::Protocol
+                ) =>
+            {
+                tracing::warn!(channel = %self.name, %error, "the channel's expiry does not apply yet");
+            }
+            changed => drop(changed?),
+        }
+        Ok(noted)
     }
 
     pub(super) async fn delete(&self) -> Result<(), Error> {
         let _alone = self.turn.write().await;
-        self.remove().await
-    }
 
-    async fn remove(&self) -> Result<(), Error> {
         self.node.delete(&self.target).await?;
         lock(&self.state).take();
         Ok(())
-    }
-
-    /// Returns true if [`load`](Self::load) may delete the channel, and need not wait for a write.
-    pub(super) fn may_have_expired(&self) -> bool {
-        lock(&self.state).as_ref().is_some_and(|state| self.is_due(state)) && self.turn.try_write().is_ok()
     }
 
     /// Closes idle senders. Returns true if the rest should stay in memory.
@@ -214,7 +206,7 @@ impl Channel {
         state.writers.close_idle();
         let is_idle = lock(&self.used).elapsed() >= CACHED_FOR;
         lock(&state.sender).take_if(|(sender, _)| is_idle || sender.is_closed());
-        !is_idle || state.config.expiry != Expiry::Never
+        !is_idle
     }
 }
 

@@ -76,7 +76,6 @@ impl Create {
             return describe(StatusCode::OK, channel, &found).await;
         }
         self.store(channel, &records).await?;
-        channel.touch();
         let response = describe(StatusCode::CREATED, channel, &channel.load(&alone).await?).await?;
         Ok(if let Some(url) = self.url { response.with(LOCATION, url) } else { response })
     }

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `headers`, `query`, `upload` | the parts of a request |
 //! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
-//! | `channel`, `registry` | that state in memory, the order of writes, and expiry |
+//! | `channel`, `registry` | that state in memory, and the order of writes |
 //! | `chunk`, `reader`, `events`, `read` | GET and HEAD |
 //! | `create`, `append` | PUT and POST |
 //! | `fuzzing` | entry points for the fuzz targets |

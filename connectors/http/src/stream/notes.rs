@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use netchan::{Error, ErrorKind, Note, ProducerId, Timestamp};
+use netchan::{Error, ErrorKind, Note, ProducerId, Settings, Timestamp};
 use sha2::{Digest, Sha256};
 
 use super::headers::MediaType;
@@ -43,6 +43,26 @@ pub(super) enum Expiry {
     Never,
     Idle(Duration),
     At(Timestamp),
+}
+
+impl Expiry {
+    /// The node's settings for it; `None` if it needs none.
+    pub(super) fn settings(self) -> Option<Settings> {
+        match self {
+            Expiry::Never => None,
+            Expiry::Idle(time) => Some(Settings::default().expire_idle(Some(time))),
+            Expiry::At(time) => Some(Settings::default().expire_at(Some(time))),
+        }
+    }
+
+    /// The protocol cannot show both settings, so a date comes first.
+    pub(super) fn of(settings: &Settings) -> Expiry {
+        settings
+            .expires_at()
+            .map(Expiry::At)
+            .or(settings.expires_idle().map(Expiry::Idle))
+            .unwrap_or(Expiry::Never)
+    }
 }
 
 /// The settings from the PUT that created a channel.

@@ -26,24 +26,33 @@ use crate::limits::{CHUNK, EVENT, HEARTBEAT};
 use crate::response::{Body, Refusal, Response, WithHeaders, empty, typed};
 
 pub(super) async fn head(channel: &Channel) -> Result<Response, Refusal> {
-    describe(StatusCode::OK, channel, &channel.find().await?).await
+    let found = channel.find().await?;
+    // A receiver would count as a use, and HEAD must not put the expiry off.
+    match channel.node.own_end(&found.info) {
+        Some(end) => Ok(description(StatusCode::OK, &found, end)),
+        None => describe(StatusCode::OK, channel, &found).await,
+    }
 }
 
 /// A response with the channel's type, end and expiry.
 pub(super) async fn describe(
     status: StatusCode,
     channel: &Channel,
-    Found { state, info }: &Found,
+    found: &Found,
 ) -> Result<Response, Refusal> {
+    Ok(description(status, found, channel.position(found.info.id, found.info.next).await?))
+}
+
+fn description(status: StatusCode, Found { state, info }: &Found, end: Position) -> Response {
     let response = empty(status)
         .with(CONTENT_TYPE, &state.config.media_type.0)
-        .with(NEXT_OFFSET, StreamOffset(channel.position(info.id, info.next).await?))
+        .with(NEXT_OFFSET, StreamOffset(end))
         .with_flag(CLOSED, info.sealed);
-    Ok(match state.config.expiry {
+    match state.config.expiry {
         Expiry::Never => response,
         Expiry::Idle(time) => response.with(TTL, time.as_secs()),
         Expiry::At(time) => response.with(EXPIRES_AT, time.to_rfc3339()),
-    })
+    }
 }
 
 /// The settings and limits that all reads share.

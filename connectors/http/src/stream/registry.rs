@@ -1,15 +1,15 @@
-//! The channels that are in use or will expire, and the task that deletes them when they do.
+//! The channels that are in use, and the task that forgets them afterwards.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use netchan::{ChannelName, Error, ErrorKind, Node};
+use netchan::{ChannelName, Error, Node, Note};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::channel::{Channel, lock};
-use super::notes::{self, Config, Expiry};
+use super::notes::{self, Config};
 use super::writer::MAX_KEPT;
 use crate::response::Refusal;
 
@@ -44,48 +44,37 @@ impl Registry {
         !self.node.is_holder() && self.node.own_bucket_status().is_some()
     }
 
-    /// Loads the channels of earlier runs that will expire.
-    async fn find_expiring(&self) -> Result<(), Error> {
+    /// Hands the node each expiry that only a note has, after an earlier release or a crash.
+    async fn import_expiry(&self) -> Result<(), Error> {
+        let expiry = |note: &Note| Config::decode(note).ok()??.expiry.settings();
+        self.node.import_expiry(notes::creator(), expiry).await?;
+        // A note stays empty if a crash came right after its append. Loading the channel settles that.
         for (name, note) in self.node.own_notes(notes::creator()).await? {
-            let stays = matches!(Config::decode(&note), Ok(Some(Config { expiry: Expiry::Never, .. })));
-            if !stays && let Ok(channel) = self.get(&name) {
-                expire(&channel).await;
+            if note.bytes().is_empty()
+                && let Ok(channel) = self.get(&name)
+                && let Err(error) = channel.find().await
+            {
+                tracing::debug!(channel = %name, %error, "cannot load a channel for its expiry");
             }
         }
         Ok(())
     }
 
-    async fn sweep(&self) {
-        // Another owner may get the requests meanwhile, so idle times begin anew afterwards.
+    fn sweep(&self) {
+        // Another owner may get the requests meanwhile.
         let serves = !self.is_out_of_service();
-        let due: Vec<_> = {
-            let mut channels = lock(&self.channels);
-            channels.retain(|_, channel| {
-                let is_in_use = Arc::strong_count(channel) > 1;
-                (serves && channel.tidy()) || is_in_use
-            });
-            channels.values().filter(|channel| serves && channel.may_have_expired()).cloned().collect()
-        };
-        for channel in due {
-            expire(&channel).await;
-        }
-    }
-}
-
-async fn expire(channel: &Channel) {
-    match channel.find().await {
-        Err(error) if !matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Closed) => {
-            tracing::warn!(channel = %channel.name, %error, "cannot check whether a channel has expired");
-        }
-        _ => {}
+        lock(&self.channels).retain(|_, channel| {
+            let is_in_use = Arc::strong_count(channel) > 1;
+            (serves && channel.tidy()) || is_in_use
+        });
     }
 }
 
 async fn sweep_while_used(registry: Weak<Registry>) {
-    let mut has_all = false;
+    let mut is_imported = false;
     while let Some(registry) = registry.upgrade() {
-        has_all = registry.node.is_holder() && (has_all || registry.find_expiring().await.is_ok());
-        registry.sweep().await;
+        is_imported = registry.node.is_holder() && (is_imported || registry.import_expiry().await.is_ok());
+        registry.sweep();
         drop(registry);
         sleep(SWEEP_INTERVAL).await;
     }

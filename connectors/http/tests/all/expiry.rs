@@ -1,6 +1,6 @@
 //! `Stream-TTL` and `Stream-Expires-At`.
 
-use netchan::Node;
+use netchan::{Node, Settings};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -23,7 +23,7 @@ async fn exists_after(site: &Site, seconds: u32) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_writes_and_starts_renew_the_idle_time() {
+async fn reads_and_writes_renew_the_idle_time_but_starts_do_not() {
     let mut site = expiring().await;
     assert!(exists_after(&site, 90).await);
     site.read("a").await;
@@ -33,7 +33,6 @@ async fn reads_writes_and_starts_renew_the_idle_time() {
     site.send("a", &["2"]).await;
     assert!(exists_after(&site, 90).await);
     site.replace_service();
-    assert!(exists_after(&site, 90).await);
     site.call("HEAD a", &[], "").await.is(200);
     assert!(!exists_after(&site, 15).await);
 }
@@ -62,11 +61,11 @@ async fn a_new_channel_of_the_same_name_does_not_expire() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_expires_without_a_service() {
+async fn a_channel_expires_without_a_service() {
     let Site { node, service, .. } = expiring().await;
     drop(service);
     sleep(300 * SECOND).await;
-    node.info("a").await.unwrap();
+    assert_eq!(node.channels("").await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -84,4 +83,13 @@ async fn a_request_expires_a_channel_that_another_program_holds() {
     assert!(!site.node.is_holder());
     site.get("a").await.is(404);
     assert!(!site.has("a").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_was_removed_natively_stays_removed() {
+    let mut site = expiring().await;
+    site.node.change("a", Settings::default().expire_idle(None)).await.unwrap();
+    site.replace_service();
+    site.read("a").await;
+    assert!(exists_after(&site, 300).await);
 }

@@ -253,6 +253,9 @@ impl<'a> Collector<'a> {
             .filter(|(.., position)| position.log != own && self.is_new(position.log))
             .map(|(holder, channel, position)| (position.log, (holder.cloned(), channel.clone())))
             .collect();
+        if (self.lanes.len()..self.lanes.len() + new.len()).contains(&(MAX_LOGS * 4 / 5)) {
+            tracing::warn!(source = %self.from.target, "a copy has reached 80 % of its limit of {MAX_LOGS} logs");
+        }
         if self.lanes.len() + new.len() > MAX_LOGS {
             let text = format!(
                 "{} has more than {MAX_LOGS} logs: copy narrower patterns into several channels",

@@ -1,7 +1,7 @@
 //! The methods for programs that serve a node's channels by another protocol.
 
 use netchan_proto::wire::Note;
-use netchan_proto::{ChannelName, Permissions, ProducerId, Rights, Token};
+use netchan_proto::{ChannelName, LogInfo, Permissions, Position, ProducerId, Rights, Settings, Token};
 
 use super::Node;
 use crate::api::time_limit::RunInTime;
@@ -26,6 +26,37 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.settings.bucket.is_some() && !self.0.node().has_directory()
     }
 
+    /// The position at the end that `info` names, if this node has that log open. Unlike opening a receiver, it is no use of the channel.
+    #[doc(hidden)]
+    pub fn own_end(&self, info: &LogInfo) -> Option<Position> {
+        let log = self.0.node().served_store()?.get_open(&info.name).filter(|log| log.id() == info.id)?;
+        Some(Position { log: info.id, epoch: log.epoch_before(info.next), offset: info.next })
+    }
+
+    /// Gives each channel of this node that never had an expiry the one that `decode` finds in a producer's note.
+    ///
+    /// # Errors
+    /// As [`own_notes`](Self::own_notes), and errors of the disk.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn import_expiry(
+        &self,
+        producer: ProducerId,
+        decode: fn(&Note) -> Option<Settings>,
+    ) -> Rt::Output<Result<(), Error>> {
+        let node = self.0.node();
+        let import = move || {
+            let store = node.served_store().ok_or_else(no_directory)?;
+            let notes = store.state().notes_of(producer);
+            // A program that serves the channels is no visitor.
+            store.apply_time_limits();
+            Ok(store.import_expiry(|log| decode(notes.get(&log)?))?)
+        };
+        Rt::try_run(async move { Rt::spawn_blocking(import).await? })
+    }
+
     /// Lists the channels of this node's own data directory in which a producer has a note. If that producer's last append had a
     /// note, this may be the one before, or an empty one. [`Sender::producer`](crate::Sender::producer) is exact.
     ///
@@ -37,13 +68,15 @@ impl<Rt: Runtime> Node<Rt> {
     pub fn own_notes(&self, producer: ProducerId) -> Rt::Output<Result<Vec<(ChannelName, Note)>, Error>> {
         let node = self.0.node();
         let list = move || {
-            let store = node
-                .served_store()
-                .ok_or_else(|| Error::new(ErrorKind::Config, "this node holds no data directory"))?;
+            let store = node.served_store().ok_or_else(no_directory)?;
             let mut notes = store.state().notes_of(producer);
             let channels = if notes.is_empty() { Vec::new() } else { store.list(None, "", usize::MAX) };
             Ok(channels.into_iter().filter_map(|info| Some((info.name, notes.remove(&info.id)?))).collect())
         };
         Rt::try_run(async move { Rt::spawn_blocking(list).await? })
     }
+}
+
+fn no_directory() -> Error {
+    Error::new(ErrorKind::Config, "this node holds no data directory")
 }

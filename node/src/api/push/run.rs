@@ -91,6 +91,11 @@ impl<Rt: Runtime> Copies<Rt> {
         self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id)));
         self.listing = None;
         if push.options.follows {
+            if (before + self.running.len()..self.waiting.len() + self.running.len())
+                .contains(&(MAX_FOLLOWED * 4 / 5))
+            {
+                tracing::warn!(pattern = %push.pattern, "a push has reached 80 % of its limit of {MAX_FOLLOWED} channels");
+            }
             if self.waiting.len() > before && self.waiting.len() + self.running.len() > MAX_FOLLOWED {
                 let text = format!(
                     "only {MAX_FOLLOWED} channels are pushed at a time; the others wait until some are sealed or deleted"

@@ -55,7 +55,10 @@ impl Sender {
     /// Cancel safe.
     pub async fn wait_until_ready(&self, receivers: usize) -> Result<(), Error> {
         let (log, registry) = self.attended()?;
-        Met::new(log, registry.await_ready(receivers)).await_it().await.map(drop)
+        let ready = registry.await_ready(receivers);
+        // A receiver of many channels has no stream for an idle one, and opens one now.
+        log.wake_watchers();
+        Met::new(log, ready).await_it().await.map(drop)
     }
 
     /// Ready when the receivers connected now have received everything sent into the channel so far, by any

@@ -1,7 +1,7 @@
-//! The channels that match, as the node reports them (WATCH), and where reading begins in each.
+//! The channels that match, as the node reports them (WATCH, WATCH_ENDS), and where reading begins in each.
 
 use netchan_proto::limits::{MAX_MATCHES, MAX_SLOTS, SLOT_TIME};
-use netchan_proto::wire::{Watch, Watched, WatchedChannel};
+use netchan_proto::wire::{ChannelEnd, Ends, Watch, Watched};
 use netchan_proto::{ChannelName, Instant, LogId, Start};
 
 use super::state::{ChannelState, MatchingChannel};
@@ -19,16 +19,23 @@ impl PatternCore {
         }
         let watch = Watch { pattern: self.watched_pattern() };
         let previous = self.watch.take();
+        self.has_ends = self.needs_ends();
         let Some(connection) = self.reconnect.connection() else { return };
         if let Some(previous) = previous {
             connection.close_stream(previous);
         }
-        self.watch = connection.watch(&watch).ok();
+        self.watch =
+            if self.has_ends { connection.watch_ends(&watch) } else { connection.watch(&watch) }.ok();
         if self.watch.is_none() {
             self.next_turn.get_or_insert(now.plus(SLOT_TIME));
         }
         self.is_listing = true;
-        self.channels.values_mut().for_each(|channel| channel.is_listed = false);
+        self.channels.values_mut().for_each(|channel| (channel.is_listed, channel.end) = (false, None));
+    }
+
+    /// A few channels keep their streams, which saves a round trip for each record after a pause.
+    fn needs_ends(&mut self) -> bool {
+        self.channels.len() > MAX_SLOTS && self.may_watch_ends()
     }
 
     pub(super) fn on_watched(&mut self, watched: Watched, now: Instant) {
@@ -38,23 +45,68 @@ impl PatternCore {
             self.opens_left = (self.opens_left + 2 * watched.channels.len()).min(MAX_OPENS + 2 * known);
         }
         for created in watched.channels {
-            let name = created.name.clone();
-            if (self.options.follow || !self.is_listed)
-                && self.options.selects(&name)
-                && self.claim(&name, created.log)
-            {
-                self.on_created(created, now);
-            }
-            if let Some(channel) = self.channels.get_mut(&name) {
-                channel.is_listed = true;
-            }
+            self.on_announced(&ChannelEnd::new(created.name, created.log), now);
         }
-        if watched.complete && std::mem::take(&mut self.is_listing) {
+        if self.needs_ends() {
+            return self.begin_watching(now);
+        }
+        self.after_announcements(watched.complete, now);
+    }
+
+    pub(super) fn on_ends(&mut self, ends: &Ends, now: Instant) {
+        self.opens_left = self.opens_left.saturating_add(2 * ends.channels.len());
+        ends.channels.iter().for_each(|announced| self.on_announced(announced, now));
+        self.max_active = self.max_active.min(self.announced_slots());
+        self.after_announcements(ends.complete, now);
+    }
+
+    fn on_announced(&mut self, announced: &ChannelEnd, now: Instant) {
+        let (name, log) = (&announced.name, announced.log);
+        if self.has_ends
+            && self.options.follow
+            && self.channels.get(name).is_some_and(|channel| channel.log != log)
+        {
+            self.forget_if_resting(name);
+        }
+        if log != LogId::NONE
+            && (self.options.follow || !self.is_listed)
+            && self.options.selects(name)
+            && self.claim(name, log)
+        {
+            self.on_created(name.clone(), log, now);
+        }
+        self.on_end(announced);
+    }
+
+    /// Forgets a deleted channel, unless a stream will tell that.
+    fn forget_if_resting(&mut self, name: &ChannelName) {
+        match self.channels.get(name).map(|channel| &channel.state) {
+            Some(ChannelState::Idle(_)) => self.report_deleted(name),
+            Some(ChannelState::Done(_)) => {}
+            _ => return,
+        }
+        self.forget_channel(name);
+    }
+
+    pub(super) fn forget_channel(&mut self, name: &ChannelName) {
+        self.channels.remove(name);
+        self.commits.moved.remove(name);
+    }
+
+    pub(super) fn report_deleted(&mut self, name: &ChannelName) {
+        self.events.push(Event::Left { channel: name.clone(), is_deleted: true });
+        if self.stays_connected() && self.commits.deleted.len() < MAX_MATCHES {
+            self.commits.deleted.insert(name.clone());
+        }
+    }
+
+    fn after_announcements(&mut self, is_complete: bool, now: Instant) {
+        if is_complete && std::mem::take(&mut self.is_listing) {
             self.forget_deleted(now);
             self.forget_saved();
             self.keep_start();
         }
-        if watched.complete && !self.is_listed {
+        if is_complete && !self.is_listed {
             self.is_listed = true;
             self.options.resume = self.options.resume.take().map(|_| ChannelPositions::default());
             if self.channels.is_empty() && !self.options.follow && self.share.is_none() {
@@ -66,21 +118,12 @@ impl PatternCore {
         self.advance_commits(now);
     }
 
-    fn on_created(&mut self, WatchedChannel { name, log }: WatchedChannel, now: Instant) {
+    fn on_created(&mut self, name: ChannelName, log: LogId, now: Instant) {
         let later_start = self.later_start();
         let start = match self.channels.get_mut(&name) {
             Some(channel) if channel.log == log => {
                 // Listed again, on another connection; or the log created in between is deleted.
                 channel.recreated = None;
-                if let ChannelState::Done(Some(position)) = channel.state
-                    && self.options.follow
-                    && channel.sealed_on.is_some_and(|connection| connection < self.connections)
-                {
-                    (channel.state, channel.has_joined) =
-                        (ChannelState::Queued(Start::Resume(position)), false);
-                    channel.paused.iter_mut().for_each(|paused| paused.reopen(position));
-                    self.queue.push_back(name);
-                }
                 return;
             }
             Some(MatchingChannel { recreated, state: ChannelState::Active(_), .. }) => {
@@ -89,7 +132,7 @@ impl PatternCore {
             }
             Some(channel) => {
                 channel.log = log;
-                if matches!(channel.state, ChannelState::Queued(Start::Resume(_))) {
+                if matches!(channel.state, ChannelState::Queued(Start::Resume(_)) | ChannelState::Idle(_)) {
                     self.events.push(Event::Recreated { channel: name.clone() });
                 }
                 if !matches!(channel.state, ChannelState::Queued(_)) {
@@ -101,7 +144,7 @@ impl PatternCore {
             }
             None => self.shared_start(&name, log).unwrap_or_else(|| self.start_of(&name, log)),
         };
-        if self.channels.len() >= MAX_MATCHES {
+        if self.channels.len() >= MAX_MATCHES && !self.has_ends {
             if self.is_listing {
                 self.has_overflowed = true;
             } else if !self.has_reported_overflow {
@@ -111,15 +154,20 @@ impl PatternCore {
             return;
         }
         self.queue.push_back(name.clone());
+        if self.stays_connected() && matches!(start, Start::Resume(_)) {
+            self.commits.moved.insert(name.clone());
+        }
         let is_initial = !self.is_listed;
         self.channels.insert(name, MatchingChannel { is_initial, ..MatchingChannel::queued(log, start) });
     }
 
-    /// After a complete list: forgets channels that are done and were not listed, because they are deleted.
+    /// After a complete list: forgets channels without a stream that were not listed, because they are deleted.
     fn forget_deleted(&mut self, now: Instant) {
         let before = self.channels.len();
-        self.channels
-            .retain(|_, channel| channel.is_listed || !matches!(channel.state, ChannelState::Done(_)));
+        let unlisted = self.channels.iter().filter(|(_, channel)| !channel.is_listed);
+        for name in unlisted.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.forget_if_resting(&name);
+        }
         let has_room = self.channels.len() < before;
         if !std::mem::take(&mut self.has_overflowed) {
             self.has_reported_overflow &= !has_room;

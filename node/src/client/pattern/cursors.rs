@@ -4,6 +4,7 @@
 //! that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::SLOT_TIME;
@@ -16,8 +17,8 @@ use crate::client::receiver::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::request::next_page;
 use crate::error::{Error, ErrorKind};
 
-/// Commits that are under way at the same time. Each has a stream, and so has each slot.
-const MAX_COMMITS: usize = 32;
+/// Commits that are sent together, and so share a sync. Each has a stream, and so has each slot.
+const MAX_COMMITS: usize = 96;
 
 /// Commits in several channels, and what was found out about their cursors.
 #[derive(Debug, Default)]
@@ -29,10 +30,12 @@ pub(super) struct CursorCommits {
     pub(super) has_sought: bool,
     /// Channels that were reported as deleted, so that their cursors can move to a new log without another report.
     pub(super) deleted: BTreeSet<ChannelName>,
+    /// Channels whose position may differ from their cursor.
+    pub(super) moved: BTreeSet<ChannelName>,
     /// To be committed.
     queue: VecDeque<(ChannelName, Position)>,
-    /// Channels whose commit has no outcome yet.
-    unanswered: Vec<ChannelName>,
+    /// Channels whose outcome was not taken yet, in the order of their commits.
+    unanswered: VecDeque<ChannelName>,
     /// Commits that found no cursor. That is no error if the log is gone too, which the next complete list of channels shows.
     without_cursor: Vec<(ChannelName, LogId, Error)>,
     /// Why a commit failed.
@@ -115,7 +118,44 @@ impl PatternCore {
             self.commits.checked = Some(next.0.clone());
             self.commits.queue.push_back(next);
         }
+        self.start_commits(now);
         self.advance_commits(now);
+    }
+
+    /// As [`commit`](Self::commit) with the current [`positions`](Self::positions), but it visits only the channels that have moved.
+    pub fn commit_received(&mut self, now: Instant) {
+        if !self.is_listed {
+            return self.commit(&self.positions(), now);
+        }
+        let (mut moved, mut positions) =
+            (std::mem::take(&mut self.commits.moved), ChannelPositions::default());
+        moved.retain(|name| {
+            let position = self.position(name).filter(|position| {
+                !subscription_of(&mut self.channels, &mut self.slots, name)
+                    .is_some_and(|it| it.is_committed(*position))
+            });
+            position.inspect(|position| positions.set(name.clone(), *position)).is_some()
+                || self.is_ready(name)
+        });
+        self.commits.moved = moved;
+        if positions.is_empty() {
+            let after = self.commits.checked.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+            let in_turn =
+                self.channels.range::<ChannelName, _>((after, Bound::Unbounded)).chain(&self.channels);
+            positions = in_turn
+                .filter_map(|(name, channel)| Some((name.clone(), self.position_of(channel)?)))
+                .take(1)
+                .collect();
+        }
+        self.commit(&positions, now);
+    }
+
+    /// Returns true if the position of a channel may move without another frame.
+    fn is_ready(&self, name: &ChannelName) -> bool {
+        let Some(MatchingChannel { state: ChannelState::Active(slot), .. }) = self.channels.get(name) else {
+            return false;
+        };
+        self.slots[*slot].as_ref().is_some_and(|channel| channel.is_ready)
     }
 
     /// Whether the cursors are known to be at these positions.
@@ -137,7 +177,8 @@ impl PatternCore {
 
     /// The channel with this log, if its records are received.
     pub fn channel_of(&self, log: LogId) -> Option<&ChannelName> {
-        let mut channels = self.channels.iter();
+        let moved = self.commits.moved.iter().filter_map(|name| self.channels.get_key_value(name));
+        let mut channels = moved.chain(&self.channels);
         let has_log = |position: Position| position.log == log;
         // Programs mostly commit the record that they were given last.
         let last = self.slots.get(self.last_slot).and_then(Option::as_ref);
@@ -147,32 +188,26 @@ impl PatternCore {
         channels.find(|(_, channel)| self.position_of(channel).is_some_and(has_log)).map(|(name, _)| name)
     }
 
-    /// The slots whose commit has no outcome yet.
-    pub(super) fn committing_slots(&self) -> impl Iterator<Item = usize> {
-        self.commits.unanswered.iter().filter_map(|name| match self.channels.get(name)?.state {
-            ChannelState::Active(slot) => Some(slot),
-            _ => None,
-        })
-    }
-
-    /// Takes the outcomes that are known, and sends the next commits.
+    /// Takes the outcomes that are known, and sends the next commits once it has all.
     pub(super) fn advance_commits(&mut self, now: Instant) {
-        let mut unanswered = std::mem::take(&mut self.commits.unanswered);
-        unanswered.retain(|name| {
+        while let Some(name) = self.commits.unanswered.pop_front() {
             // Without a subscription, the channel was deleted.
-            let Some(subscription) = subscription_of(&mut self.channels, &mut self.slots, name) else {
-                return false;
+            let Some(subscription) = subscription_of(&mut self.channels, &mut self.slots, &name) else {
+                continue;
             };
             match subscription.take_outcome() {
                 Some(Err(error)) if error.kind() == ErrorKind::NoCursor => {
-                    self.commits.without_cursor.push((name.clone(), self.channels[name].log, error));
+                    self.commits.without_cursor.push((name.clone(), self.channels[&name].log, error));
                 }
                 Some(outcome) => self.commits.see_outcome(outcome),
+                None if subscription.is_committing() => {
+                    self.commits.unanswered.push_front(name);
+                    break;
+                }
                 // That of a channel that was created again has no commit.
-                None => return subscription.is_committing(),
+                None => {}
             }
-            false
-        });
+        }
         let is_reading = matches!(self.phase, Phase::Reading);
         if !self.is_listing || !is_reading {
             for (name, log, error) in std::mem::take(&mut self.commits.without_cursor) {
@@ -185,6 +220,14 @@ impl PatternCore {
                 }
             }
         }
+        if self.commits.unanswered.is_empty() {
+            self.start_commits(now);
+        }
+    }
+
+    fn start_commits(&mut self, now: Instant) {
+        let is_reading = matches!(self.phase, Phase::Reading);
+        let mut unanswered = std::mem::take(&mut self.commits.unanswered);
         // Until the channels are listed, it is not known which were deleted.
         while (self.is_listed || !is_reading)
             && unanswered.len() < MAX_COMMITS
@@ -209,7 +252,7 @@ impl PatternCore {
             match subscription.take_outcome() {
                 Some(outcome) => self.commits.see_outcome(outcome),
                 None if unanswered.contains(&name) => {}
-                None => unanswered.push(name),
+                None => unanswered.push_back(name),
             }
         }
         self.commits.unanswered = unanswered;
@@ -239,15 +282,17 @@ impl PatternCore {
         }
     }
 
-    /// Handles the reply to a commit in a channel without a slot.
-    pub(super) fn on_paused_frame(&mut self, id: StreamId, frame: Frame, now: Instant) {
-        let mut names = self.commits.unanswered.iter();
+    /// Handles the reply to a commit.
+    pub(super) fn on_commit_frame(&mut self, id: StreamId, frame: Frame, now: Instant) {
         let is_asked = |name: &&ChannelName| {
-            let paused = self.channels.get(*name).and_then(|channel| channel.paused.as_ref());
-            paused.is_some_and(|paused| paused.is_cursor_request(id))
+            subscription_of(&mut self.channels, &mut self.slots, name)
+                .is_some_and(|it| it.is_cursor_request(id))
         };
-        let Some(name) = names.find(is_asked).cloned() else { return };
+        let Some(name) = self.commits.unanswered.iter().find(is_asked).cloned() else { return };
         let Some(channel) = self.channels.get_mut(&name) else { return };
+        if let ChannelState::Active(slot) = channel.state {
+            return self.on_channel_frame(slot, frame, now);
+        }
         let Some(paused) = &mut channel.paused else { return };
         let handled = paused.on_frame(frame, &mut self.reconnect, now);
         let was_moved = paused.was_moved();
@@ -272,8 +317,8 @@ impl PatternCore {
     fn read_again(&mut self, name: &ChannelName, now: Instant) {
         let start = self.later_start();
         let Some(channel) = self.channels.get_mut(name) else { return };
-        if matches!(channel.state, ChannelState::Done(_)) {
-            channel.has_joined = false;
+        if matches!(channel.state, ChannelState::Done(_) | ChannelState::Idle(_)) {
+            channel.has_joined &= !matches!(channel.state, ChannelState::Done(_));
             self.queue.push_back(name.clone());
         }
         channel.state = ChannelState::Queued(start);

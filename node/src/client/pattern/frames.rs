@@ -46,22 +46,36 @@ impl PatternCore {
                 self.reconnect.mark_progress();
                 self.on_watched(watched, now);
             }
+            Frame::Ends(id, ends) if self.watch == Some(id) => {
+                self.reconnect.mark_useful(now);
+                self.reconnect.mark_progress();
+                self.on_ends(&ends, now);
+            }
             Frame::Reply(id, reply) if self.commits.is_search(id) => self.on_cursors(&reply, now),
             Frame::StreamError(id, error) if self.watch == Some(id) || self.commits.is_search(id) => {
                 self.on_watch_error(&error, now);
             }
             frame => {
                 let Some(id) = stream_of(&frame) else { return };
-                match self.slot_of(id) {
+                let is_answer = matches!(frame, Frame::Reply(..) | Frame::StreamError(..));
+                match self
+                    .index
+                    .streams
+                    .get(&id)
+                    .copied()
+                    .or_else(|| is_answer.then(|| self.taking_slot(id))?)
+                {
                     Some(slot) => self.on_channel_frame(slot, frame, now),
-                    // Unless it is a commit, the stream was closed here.
-                    None => self.on_paused_frame(id, frame, now),
+                    None if is_answer => self.on_commit_frame(id, frame, now),
+                    // The stream was closed here.
+                    None => {}
                 }
             }
         }
     }
 
-    fn on_channel_frame(&mut self, slot: usize, frame: Frame, now: Instant) {
+    pub(super) fn on_channel_frame(&mut self, slot: usize, frame: Frame, now: Instant) {
+        let is_held = self.hold_stream(slot, &frame);
         let Some(channel) = &mut self.slots[slot] else { return };
         let is_progress = matches!(frame, Frame::Progress(..));
         let has_data = matches!(frame, Frame::Data(..) | Frame::Gap(..) | Frame::Truncated(..));
@@ -102,6 +116,9 @@ impl PatternCore {
             self.make_ready(slot, has_data);
         }
         self.reindex(slot);
+        if is_held {
+            self.rest_or_open(slot);
+        }
         if is_one_too_many {
             self.on_too_many_streams(slot);
         }

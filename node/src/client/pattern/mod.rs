@@ -11,6 +11,7 @@
 //! | `state` | what is known about each channel |
 //! | `channels` | the matching channels, as the node reports them |
 //! | `slots` | opening streams, and the credit that they share |
+//! | `idle` | channels that need no stream, in a pattern of many |
 //! | `index` | look-ups and totals over the active channels |
 //! | `turns` | nodes that do not serve a stream for each channel |
 //! | `frames` | frames, and failures of streams and connections |
@@ -21,6 +22,7 @@
 mod channels;
 mod cursors;
 mod frames;
+mod idle;
 mod index;
 mod merge;
 mod options;
@@ -83,6 +85,8 @@ pub struct PatternCore {
     events: Events,
     /// The stream on which the node reports matching channels.
     watch: Option<StreamId>,
+    /// It reports their ends and their deletion too.
+    has_ends: bool,
     /// Since the last WATCH the node has not listed all channels that exist.
     is_listing: bool,
     /// Since then it listed more channels than can be remembered.
@@ -148,6 +152,7 @@ impl PatternCore {
             events: Events::new(&options.pattern, Source::Receiver),
             options,
             watch: None,
+            has_ends: false,
             is_listing: false,
             has_overflowed: false,
             partitions: None,
@@ -251,12 +256,15 @@ impl PatternCore {
     /// The position after the last record given out, for each channel in which reading has begun: resume from them later. A
     /// channel that is not among them is then read from its first record on.
     pub fn positions(&self) -> ChannelPositions {
-        let mut positions = self.options.resume.clone().unwrap_or_default();
-        for (name, channel) in &self.channels {
-            if let Some(position) = self.position_of(channel) {
-                positions.set(name.clone(), position);
-            }
-        }
+        let own = self
+            .channels
+            .iter()
+            .filter_map(|(name, channel)| Some((name.clone(), self.position_of(channel)?)));
+        let Some(mut positions) = self.options.resume.clone().filter(|positions| !positions.is_empty())
+        else {
+            return own.collect();
+        };
+        own.for_each(|(name, position)| positions.set(name, position));
         positions
     }
 
@@ -269,7 +277,7 @@ impl PatternCore {
     fn position_of(&self, channel: &MatchingChannel) -> Option<Position> {
         match &channel.state {
             ChannelState::Active(slot) => self.slots[*slot].as_ref()?.position(),
-            ChannelState::Queued(Start::Resume(position)) => Some(*position),
+            ChannelState::Queued(Start::Resume(position)) | ChannelState::Idle(position) => Some(*position),
             ChannelState::Queued(_) => None,
             ChannelState::Done(position) => *position,
         }
@@ -389,6 +397,9 @@ impl PatternCore {
                 self.make_idle(slot);
                 self.reindex(slot);
                 self.update_large_batch_slot(slot);
+                if self.close_if_idle(slot, now) {
+                    self.open_queued(now);
+                }
             }
         }
         None

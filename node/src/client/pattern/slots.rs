@@ -1,6 +1,6 @@
 //! The active channels: opening their streams, and the credit that they share.
 
-use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, SHARED_WINDOW, SLOT_TIME, SMALL_WINDOW};
+use netchan_proto::limits::{MAX_DATA, SHARED_WINDOW, SLOT_TIME, SMALL_WINDOW};
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, Start};
 
@@ -54,11 +54,19 @@ impl PatternCore {
         }
     }
 
+    /// Returns true if the list of channels may still show that the next one needs no stream.
+    fn awaits_end(&mut self) -> bool {
+        self.is_listing && self.may_watch_ends() && {
+            let next = self.queue.front().and_then(|name| self.channels.get(name));
+            !self.has_ends || next.is_some_and(|channel| !channel.is_listed)
+        }
+    }
+
     /// Opens the streams of channels that have none, as fast as the node allows.
     pub(super) fn open_queued(&mut self, now: Instant) {
         self.reopen(now);
         let grows = self.windows_grow();
-        while self.active < self.max_active && self.may_open() {
+        while self.active < self.max_active && self.may_open() && !self.awaits_end() {
             let Some(name) = self.queue.pop_front() else { break };
             self.subscribe(&name);
             let Some(channel) = self.channels.get_mut(&name) else { continue };
@@ -67,9 +75,12 @@ impl PatternCore {
             subscription.resume();
             subscription.receiver.set_window_grows(grows);
             subscription.receiver.set_allows_large_batch(false);
-            self.opens_left = self.opens_left.saturating_sub(frames_to_open(&subscription));
-            subscription.begin(&mut self.reconnect);
-            if !subscription.has_begun() {
+            let is_at_end = channel.is_at_end(&subscription);
+            if !is_at_end {
+                self.opens_left = self.opens_left.saturating_sub(frames_to_open(&subscription));
+                subscription.begin(&mut self.reconnect);
+            }
+            if !is_at_end && !subscription.has_begun() {
                 // As many streams are open as allowed: the peer has not confirmed the end of some.
                 channel.keep(*subscription, &mut self.reconnect);
                 self.queue.push_front(name);
@@ -89,6 +100,7 @@ impl PatternCore {
                 retry_pending: false,
                 since: now,
                 last_record: now,
+                was_idle: channel.was_idle,
                 merge: MergeState::new(channel.is_initial),
             });
             self.active += 1;
@@ -96,7 +108,7 @@ impl PatternCore {
             if !std::mem::replace(&mut channel.has_joined, true) {
                 self.events.push(Event::Joined { channel: name, log: channel.log });
             }
-            self.reindex(slot);
+            if is_at_end { self.rest(slot) } else { self.reindex(slot) }
         }
         if !self.queue.is_empty() || !self.to_reopen.is_empty() {
             self.next_turn.get_or_insert(now.plus(SLOT_TIME));
@@ -128,13 +140,12 @@ impl PatternCore {
         channel.paused = Some(Box::new(subscription));
     }
 
-    /// The slot that reads on `stream`, or has sent a request about its cursor there.
-    pub(super) fn slot_of(&self, stream: StreamId) -> Option<usize> {
+    /// The slot that takes its cursor with the request on `stream`.
+    pub(super) fn taking_slot(&self, stream: StreamId) -> Option<usize> {
         let has_asked = |slot: &usize| {
             self.slots[*slot].as_ref().is_some_and(|channel| channel.subscription.is_cursor_request(stream))
         };
-        let asking = || self.index.opening.iter().copied().chain(self.committing_slots()).find(has_asked);
-        self.index.streams.get(&stream).copied().or_else(asking)
+        self.index.opening.iter().copied().find(has_asked)
     }
 
     /// Frees the slot of a channel.
@@ -158,19 +169,21 @@ impl PatternCore {
         self.is_end_time_over |= subscription.receiver.is_end_time_over();
         self.partitions =
             subscription.receiver.partitions().filter(|_| self.options.partitioned_channel().is_some());
-        self.events.push(Event::Left { channel: name.clone(), is_deleted });
-        if is_deleted && subscription.has_cursor() && self.commits.deleted.len() < MAX_MATCHES {
-            self.commits.deleted.insert(name.clone());
+        if is_deleted {
+            self.report_deleted(&name);
+        } else {
+            self.events.push(Event::Left { channel: name.clone(), is_deleted });
         }
         let later_start = self.later_start();
         if let Some(channel) = self.channels.get_mut(&name) {
             match channel.recreated.take() {
                 Some(log) => {
-                    let is_listed = channel.is_listed;
-                    *channel = MatchingChannel { is_listed, ..MatchingChannel::queued(log, later_start) };
+                    let (is_listed, end) = (channel.is_listed, channel.end);
+                    *channel =
+                        MatchingChannel { is_listed, end, ..MatchingChannel::queued(log, later_start) };
                     self.queue.push_back(name);
                 }
-                None if is_deleted => drop(self.channels.remove(&name)),
+                None if is_deleted => self.forget_channel(&name),
                 None => {
                     channel.state = ChannelState::Done(subscription.position());
                     channel.sealed_on = subscription.receiver.is_sealed().then_some(self.connections);
@@ -187,8 +200,11 @@ impl PatternCore {
             return;
         }
         self.next_turn = None;
-        self.opens_left = (self.opens_left + OPENS_PER_TURN).min(MAX_OPENS).max(self.opens_left);
+        self.opens_left = self.opens_left.saturating_add(OPENS_PER_TURN).min(MAX_OPENS).max(self.opens_left);
         if self.reconnect.is_ready() {
+            for slot in 0..self.slots.len() {
+                self.close_if_idle(slot, now);
+            }
             if self.options.follow && !self.queue.is_empty() && self.active >= self.max_active {
                 self.swap_slots(now);
             }
@@ -205,6 +221,7 @@ impl PatternCore {
             }
         }
         self.advance_commits(now);
+        self.send_commits(now);
         if self.is_listing && self.watch.is_none() {
             self.begin_watching(now);
         }
@@ -257,6 +274,9 @@ impl PatternCore {
         channel.has_data |= has_data;
         if !std::mem::replace(&mut channel.is_ready, true) {
             self.ready.push_back(slot);
+            if channel.subscription.has_cursor() {
+                self.commits.moved.insert(channel.name.clone());
+            }
         }
     }
 

@@ -26,6 +26,15 @@ pub(super) struct MatchingChannel {
     pub(super) sealed_on: Option<u64>,
     /// The subscription while it has no slot, if there is a cursor that may have to be moved.
     pub(super) paused: Option<Box<ChannelSubscription>>,
+    /// Where it ends, if the node has announced that since the last WATCH_ENDS.
+    pub(super) end: Option<End>,
+    pub(super) was_idle: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct End {
+    pub(super) position: Position,
+    pub(super) is_sealed: bool,
 }
 
 #[derive(Debug)]
@@ -34,6 +43,8 @@ pub(super) enum ChannelState {
     Active(usize),
     /// It waits for a slot, to be read from there.
     Queued(Start),
+    /// It has no stream until the node announces another end than this.
+    Idle(Position),
     /// It is not read any more; this is where reading ended.
     Done(Option<Position>),
 }
@@ -50,6 +61,8 @@ impl MatchingChannel {
             is_initial: false,
             sealed_on: None,
             paused: None,
+            end: None,
+            was_idle: false,
         }
     }
 }
@@ -71,6 +84,7 @@ pub(super) struct ActiveChannel {
     /// Since when it has its slot, or waits for the retry.
     pub(super) since: Instant,
     pub(super) last_record: Instant,
+    pub(super) was_idle: bool,
     pub(super) merge: MergeState,
 }
 

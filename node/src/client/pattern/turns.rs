@@ -1,6 +1,6 @@
 //! Taking turns, for a node that does not serve a stream for each channel: an earlier release, or one that is short of memory.
 
-use netchan_proto::limits::{MAX_SLOTS, SLOT_TIME};
+use netchan_proto::limits::{MAX_MATCHES, MAX_SLOTS, SLOT_TIME};
 use netchan_proto::{Instant, Start};
 
 use super::PatternCore;
@@ -13,7 +13,9 @@ impl PatternCore {
     /// The number of channels that the node has announced it serves at the same time.
     pub(super) fn announced_slots(&mut self) -> usize {
         let announced = self.reconnect.connection().map_or(0, |connection| connection.peer_serves().channels);
-        (announced as usize).max(MAX_SLOTS)
+        // Streams that are being closed still count, and must not take the places of commits.
+        let most = if self.channels.len() > MAX_MATCHES { MAX_MATCHES / 2 } else { usize::MAX };
+        (announced as usize).clamp(MAX_SLOTS, most)
     }
 
     /// The node has refused a stream as one too many: no more are opened before the next turn.

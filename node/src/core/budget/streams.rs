@@ -15,7 +15,15 @@ impl Budget {
     pub(crate) fn take_stream(&self) -> Option<StreamPermit> {
         let before = self.0.streams.fetch_add(1, Ordering::Relaxed);
         let permit = StreamPermit(self.clone());
-        (before < self.0.limits.memory / (MAX_MEMORY / MAX_PATTERN_STREAMS)).then_some(permit)
+        (before < self.max_streams()).then_some(permit)
+    }
+
+    pub(crate) fn streams(&self) -> usize {
+        self.0.streams.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn max_streams(&self) -> usize {
+        self.0.limits.memory / (MAX_MEMORY / MAX_PATTERN_STREAMS)
     }
 }
 

@@ -68,7 +68,17 @@ impl Groups {
         let (log, records, results) = (log.clone(), JobRecords::default(), Mutex::default());
         let state = Mutex::new(state);
         let lost = Arc::clone(&self.lost);
-        let group = Arc::new(JobGroup { key, lost, log, cursors, generation, records, results, state });
+        let group = Arc::new(JobGroup {
+            _in_use: store.begin_use(log.name()),
+            key,
+            lost,
+            log,
+            cursors,
+            generation,
+            records,
+            results,
+            state,
+        });
         open.insert(group.key.clone(), Arc::downgrade(&group));
         Ok(group)
     }
@@ -84,6 +94,12 @@ impl Groups {
         if let Some(group) = open {
             group.end(GroupEnd::Moved);
         }
+    }
+
+    /// The highest [fill](Group::fill_percent) of an open group.
+    pub(crate) fn fill_percent(&self) -> usize {
+        let open: Vec<_> = lock(&self.open).values().filter_map(Weak::upgrade).collect();
+        open.iter().map(|group| lock(&group.state).group.fill_percent()).max().unwrap_or(0)
     }
 
     /// A page of groups, also of those without workers. May wait for the disk.

@@ -50,7 +50,12 @@ pub(super) fn claim(
         None => {
             cannot_create.map_or(Ok(()), Err)?;
             check_compression(&options).map_err(|error| error.of(&open.name))?;
-            store.create_or_open(&open.name, &options).map_err(error_frame)?
+            if open.settings.expires() {
+                rights.refusal(Permissions::DELETE, Some(&open.name)).map_or(Ok(()), Err)?;
+                node.open_expiring(&open.name, &options, &open.settings)?
+            } else {
+                store.create_or_open(&open.name, &options).map_err(error_frame)?
+            }
         }
     };
     if let Some(content) = &open.content {

@@ -1,5 +1,6 @@
 //! Receivers by pattern with a served node, over a wire that can be cut anywhere.
 
+mod idle;
 mod many;
 
 use std::collections::BTreeMap;

@@ -125,6 +125,9 @@ fn rows() -> Vec<Row> {
         opening(FrameType::WATCH, READ, false, |peer, _| {
             peer.watch(&Watch { pattern: Pattern::new("**").unwrap() }).unwrap()
         }),
+        opening(FrameType::WATCH_ENDS, READ, false, |peer, _| {
+            peer.watch_ends(&Watch { pattern: Pattern::new("**").unwrap() }).unwrap()
+        }),
         opening(FrameType::WORK, READ.and(CURSORS), true, |peer, channel| peer.work(&work(channel)).unwrap()),
         opening(FrameType::CALL, Permissions::PUBLISH, true, |peer, channel| {
             let group = CursorName::new("g").unwrap();

@@ -316,6 +316,15 @@ impl Receiver {
         self.pending_seek = self.incoming.seek(start);
     }
 
+    /// Discards all that follows the position. A start at a time that has not come yet still holds.
+    #[doc(hidden)]
+    pub fn reset_to_position(&mut self) {
+        if let (Some(position), start_time) = (self.position(), self.start_time) {
+            self.reset_to(Start::Resume(position));
+            self.start_time = start_time;
+        }
+    }
+
     /// Closes the stream, and discards what came on it.
     #[doc(hidden)]
     pub fn discard_unread(&mut self, reconnect: &mut Reconnect) {

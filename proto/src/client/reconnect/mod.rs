@@ -177,7 +177,8 @@ impl Reconnect {
             Event::OpenRequest(id, _)
             | Event::PublishRequest(id, _)
             | Event::Request(id, _)
-            | Event::WatchRequest(id, _),
+            | Event::WatchRequest(id, _)
+            | Event::WatchEndsRequest(id, _),
         ) = &frame
         {
             let refusal = ErrorFrame::new(ErrorCode::DENIED, "this side has no channels");

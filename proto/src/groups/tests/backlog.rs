@@ -37,6 +37,7 @@ fn a_group_looks_no_further_at_its_limits() {
     group.join(options("a", 3));
     add_keys(&mut group, 3 << 20, |at| at % 2);
     assert_eq!(group.next().0, MAX_GROUP_MEMORY as u64 / 32);
+    assert!(group.fill_percent() >= 100);
 
     let mut group = Group::new(Assign::Any, Offset(0));
     let worker = group.join(options("a", 1));
@@ -47,6 +48,7 @@ fn a_group_looks_no_further_at_its_limits() {
         }
     }
     assert_eq!(group.counts().waiting, MAX_GROUP_RUNS as u64);
+    assert_eq!(group.fill_percent(), 100);
     let saved = group.save(NOW, Timestamp(0));
     let mut restored = Group::restore(Assign::Any, Offset(0), &saved, RestoredAt::default()).unwrap();
     let other = restored.join(options("a", 1));

@@ -53,6 +53,8 @@ pub(crate) fn every_frame() -> Vec<Message> {
         Message::AppendReply(Offset(0)),
         Message::Watch(watch()),
         Message::Watched(Watched::default()),
+        Message::WatchEnds(watch()),
+        Message::Ends(netchan_proto::wire::Ends::default()),
         Message::Work(work()),
         Message::Call(call()),
         Message::Digest(netchan_proto::Digest::START),
@@ -297,6 +299,11 @@ fn states() -> Vec<State> {
             allowed: vec![T::WATCHED, T::ERROR, T::END],
         },
         State {
+            what: "watching ends",
+            reach: || dialler_after(|c| c.watch_ends(&watch()).unwrap(), &[]),
+            allowed: vec![T::ENDS, T::ERROR],
+        },
+        State {
             what: "watched",
             reach: || listener_after(&Message::Watch(watch()), |_| ()),
             allowed: vec![T::CLOSE],
@@ -416,6 +423,7 @@ fn states() -> Vec<State> {
                 T::PUBLISH_ACK,
                 T::APPEND_REPLY,
                 T::WATCHED,
+                T::ENDS,
                 T::ERROR,
             ]
             .into_iter()

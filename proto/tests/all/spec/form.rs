@@ -98,7 +98,7 @@ fn plain(debug: &str) -> String {
         "Roles(",
         "ErrorCode(",
     ];
-    const NAMES: [&str; 10] = [
+    const NAMES: [&str; 11] = [
         "KnownProducers { ",
         "Opened { ",
         "LogInfo { ",
@@ -109,6 +109,7 @@ fn plain(debug: &str) -> String {
         "CursorKey { ",
         "CursorInfo { ",
         "WatchedChannel { ",
+        "ChannelEnd { ",
     ];
     let debug = NAMES.iter().fold(debug.to_owned(), |debug, name| debug.replace(name, "{ "));
     let debug = debug

@@ -210,6 +210,9 @@ impl Link {
             {
                 return self.fail(error);
             }
+            if self.offered.len() == MAX_MATCHES * 4 / 5 {
+                tracing::warn!(pattern = %self.selection, "a worker has reached 80 % of its limit of {MAX_MATCHES} matching channels");
+            }
             if self.offered.len() >= MAX_MATCHES {
                 let text = format!("more than {MAX_MATCHES} channels match: use a narrower pattern");
                 return self.fail(Error::new(ErrorKind::TooLarge, text).of(&self.selection));

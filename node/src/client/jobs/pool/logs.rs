@@ -157,6 +157,9 @@ impl Logs {
             && let Some(log) = link.announced.pop_front()
         {
             let Some(name) = link.offered.get(&log).filter(|_| !self.known.contains(&log)) else { continue };
+            if self.known.len() == MAX_WORKER_LOGS * 4 / 5 {
+                tracing::warn!(channel = %name, "a worker has reached 80 % of its limit of {MAX_WORKER_LOGS} logs");
+            }
             if self.known.len() < MAX_WORKER_LOGS {
                 self.add(name, log, now);
                 continue;

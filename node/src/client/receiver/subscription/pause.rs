@@ -13,8 +13,8 @@ impl ChannelSubscription {
     pub(crate) fn pause(&mut self, reconnect: &mut Reconnect) {
         self.is_paused = true;
         self.receiver.close_stream(reconnect);
-        if let Some(position) = self.position().filter(|_| self.is_reading()) {
-            self.receiver.reset_to(Start::Resume(position));
+        if self.is_reading() {
+            self.receiver.reset_to_position();
         }
     }
 

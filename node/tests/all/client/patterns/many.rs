@@ -123,7 +123,8 @@ fn channels_beyond_the_limit_of_the_node_take_turns() {
         other.read("logs/0000", Start::Latest);
     }
     let (mut served, mut wire) = (ServedNode::new(node), Wire::new());
-    let mut client = core(pattern("logs/*"));
+    // With an end time, idle channels keep their streams.
+    let mut client = core(PatternOptions { until: Some(Timestamp(i64::MAX - 1)), ..pattern("logs/*") });
     let mut got = wire.run(&mut client, &mut served);
     assert_eq!(got.len(), MAX_SLOTS + LEFT);
     got.extend(take_turns(&mut wire, &mut client, &mut served));

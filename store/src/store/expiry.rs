@@ -1,0 +1,201 @@
+//! Deletes whole channels at a date, or once they have been unused for long enough (spec/08-disk.md).
+//!
+//! Appends do nothing for this: the time of the last record is looked up before a channel is deleted.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use netchan_proto::{ChannelName, LogId, Settings};
+
+use super::Store;
+use super::channel::{Channel, Slot};
+use super::lifetime::{Expiry, IN_USE};
+use crate::StoreError;
+use crate::log::Reading;
+use crate::sync::locked;
+
+/// The stored time of the last use is this much later, so that the jitter between two clocks causes no writes.
+const MARGIN: i64 = 100_000_000;
+
+/// Keeps a channel from expiring as idle until it is dropped. Made by [`Store::begin_use`].
+#[derive(derive_more::Debug)]
+#[debug("ChannelUse({})", channel.id)]
+pub struct ChannelUse {
+    store: Store,
+    channel: Arc<Channel>,
+}
+
+impl Drop for ChannelUse {
+    fn drop(&mut self) {
+        let mut uses = locked(&self.channel.uses);
+        uses.readers -= 1;
+        uses.last = Some((self.store.reading(), Duration::ZERO));
+    }
+}
+
+impl Store {
+    /// Marks a channel as being read, if it exists. Blocks on the disk.
+    #[must_use]
+    pub fn begin_use(&self, name: &ChannelName) -> Option<ChannelUse> {
+        let channel = self.channel(name)?;
+        {
+            let mut slot = locked(&channel.slot);
+            locked(&channel.uses).readers += 1;
+            self.save_use(&channel, &mut slot);
+        }
+        Some(ChannelUse { store: self.clone(), channel })
+    }
+
+    /// A channel's settings of [expiry](Settings::expire_idle); none if it never had any. May wait for the disk.
+    #[must_use]
+    pub fn expiry(&self, name: &ChannelName) -> Settings {
+        let of = |channel: Arc<Channel>| Some(locked(&channel.slot).expiry.as_ref()?.settings.clone());
+        self.channel(name).and_then(of).unwrap_or_default()
+    }
+
+    /// Durably changes the settings of [expiry](Settings::expire_idle) among `changes`. That counts as a use. Once the store is opened
+    /// again, they apply only after [`apply_time_limits`](Self::apply_time_limits). Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`StoreError::NoChannel`], and as [`StateLog::put`](crate::StateLog::put).
+    pub fn change_expiry(&self, name: &ChannelName, changes: &Settings) -> Result<(), StoreError> {
+        let no_channel = || StoreError::NoChannel { name: name.clone() };
+        let channel = self.channel(name).ok_or_else(no_channel)?;
+        let mut slot = locked(&channel.slot);
+        if slot.is_deleted {
+            return Err(no_channel());
+        }
+        self.set_expiry(&channel, &mut slot, changes)?;
+        self.0.state.sync()
+    }
+
+    /// Gives each channel that never had an expiry the one that `of` returns for its log. Opens no log. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As [`StateLog::put`](crate::StateLog::put).
+    pub fn import_expiry(&self, of: impl Fn(LogId) -> Option<Settings>) -> Result<(), StoreError> {
+        for channel in self.all_channels() {
+            let Some(settings) = of(channel.id) else { continue };
+            let mut slot = locked(&channel.slot);
+            if slot.expiry.is_none() && channel.exists() {
+                self.set_expiry(&channel, &mut slot, &settings)?;
+            }
+        }
+        self.0.state.sync()
+    }
+
+    /// The caller syncs the state log.
+    pub(super) fn set_expiry(
+        &self,
+        channel: &Channel,
+        slot: &mut Slot,
+        changes: &Settings,
+    ) -> Result<(), StoreError> {
+        let now = self.reading();
+        let used = if locked(&channel.uses).readers > 0 { IN_USE } else { now.time().plus_nanos(MARGIN) };
+        let expiry = Expiry::new(changes, slot.expiry.as_deref(), used);
+        self.0.state.put_hint(&Expiry::key(channel.id), &expiry.encode())?;
+        locked(&channel.uses).last = Some((now, Duration::ZERO));
+        slot.expiry = Some(Box::new(expiry));
+        self.hasten_deadline(channel, slot);
+        Ok(())
+    }
+
+    /// Has the channel looked at when it expires, or else as soon as a log that was just opened.
+    pub(super) fn hasten_deadline(&self, channel: &Channel, slot: &Slot) {
+        if let Some(left) = self.time_to_expiry(channel, slot) {
+            let env = &self.0.env;
+            env.committer.set_deadline(
+                &slot.meta.name,
+                env.options.clock.now(),
+                left.min(env.options.idle_after),
+            );
+        }
+    }
+
+    fn reading(&self) -> Reading {
+        Reading::new(&*self.0.env.options.clock)
+    }
+
+    /// It may be too long if the log is closed.
+    fn unused_for(&self, channel: &Channel, slot: &Slot, expiry: &Expiry) -> Duration {
+        let clock = &*self.0.env.options.clock;
+        let unwritten = slot.log.as_ref().map_or(Duration::MAX, |log| log.0.unwritten_for());
+        let mut uses = locked(&channel.uses);
+        let unused = uses.unused_for(clock).unwrap_or_else(|| expiry.unused_for(self.0.opened, clock));
+        if unwritten < unused {
+            uses.last = Some((self.reading(), unwritten));
+        }
+        unused.min(unwritten)
+    }
+
+    /// Stores the time of the last use, if the stored one is out of date.
+    pub(super) fn save_use(&self, channel: &Channel, slot: &mut Slot) {
+        let Some(expiry) = slot.expiry.as_deref().filter(|expiry| expiry.settings.expires_idle().is_some())
+        else {
+            return;
+        };
+        let used = if locked(&channel.uses).readers > 0 {
+            IN_USE
+        } else {
+            let unused = i64::try_from(self.unused_for(channel, slot, expiry).as_nanos()).unwrap_or(i64::MAX);
+            self.0.env.options.clock.now().plus_nanos(-unused)
+        };
+        if (used..=used.plus_nanos(2 * MARGIN)).contains(&expiry.used) || !channel.exists() {
+            return;
+        }
+        let expiry = Expiry { used: used.plus_nanos(MARGIN), ..expiry.clone() };
+        match self.0.state.put_hint(&Expiry::key(channel.id), &expiry.encode()) {
+            Ok(()) => self.keep_saved(channel, slot, expiry),
+            Err(error) => {
+                tracing::debug!(channel = %slot.meta.name, %error, "cannot store the time of a channel's use")
+            }
+        }
+    }
+
+    /// The new time is by today's clock, and cannot be compared with that of the store's opening. So this run goes on from memory.
+    fn keep_saved(&self, channel: &Channel, slot: &mut Slot, expiry: Expiry) {
+        let now = self.reading();
+        locked(&channel.uses).last.get_or_insert((now, now.time().since(expiry.used.plus_nanos(-MARGIN))));
+        slot.expiry = Some(Box::new(expiry));
+    }
+
+    /// The time until the channel may expire.
+    pub(super) fn time_to_expiry(&self, channel: &Channel, slot: &Slot) -> Option<Duration> {
+        let expiry = slot
+            .expiry
+            .as_deref()
+            .filter(|expiry| expiry.is_own || self.0.applies_time_limits.load(Ordering::Relaxed))?;
+        let date = expiry.settings.expires_at().map(|at| at.since(self.0.env.options.clock.now()));
+        let idle = expiry
+            .settings
+            .expires_idle()
+            .map(|idle| idle.saturating_sub(self.unused_for(channel, slot, expiry)));
+        date.into_iter().chain(idle).min()
+    }
+
+    /// Deletes the channel if it has expired, or if an earlier deletion is unfinished.
+    pub(super) fn delete_if_due(&self, channel: &Channel, slot: &mut Slot) -> Result<(), StoreError> {
+        let is_due = |slot: &Slot| self.time_to_expiry(channel, slot) == Some(Duration::ZERO);
+        if !channel.exists() || self.0.is_closed.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        if slot.must_delete {
+            return self.delete_slot(channel, slot);
+        }
+        if is_due(slot) {
+            let log = slot.log.clone().map_or_else(|| self.load_for_upkeep(slot), Ok)?;
+            let (end, date) =
+                (log.queued(), slot.expiry.as_ref().and_then(|expiry| expiry.settings.expires_at()));
+            // A sender may append at any moment, and then the channel is not idle.
+            if date.is_some_and(|date| date <= self.0.env.options.clock.now())
+                || (is_due(slot) && log.0.refuse_after(end))
+            {
+                tracing::info!(channel = %slot.meta.name, "the channel has expired");
+                return self.delete_slot(channel, slot);
+            }
+        }
+        Ok(())
+    }
+}

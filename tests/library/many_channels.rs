@@ -1,0 +1,76 @@
+//! A channel for each user or chat: expiry, and a pattern over many of them.
+
+use std::time::Duration;
+
+use netchan::{ErrorKind, Node, Partitions, Permissions, Settings, Timestamp};
+use tokio::time::sleep;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn expiring() -> Settings {
+    Settings::default().expire_idle(Some(HOUR))
+}
+
+// NC-DSK-142
+#[tokio::test(start_paused = true)]
+async fn idle_channels_expire_under_a_pattern_of_many() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    for number in 0..140 {
+        node.create(format!("chat/{number}"), Settings::default()).await.unwrap();
+    }
+    let sender = node.sender("chat/brief").settings(expiring()).open().await.unwrap();
+    let mut all = node.receiver_of("chat/*").open().await.unwrap();
+    let receiving =
+        tokio::spawn(
+            async move { (all.recv().await, tokio::time::timeout(2 * HOUR, all.recv()).await, all) },
+        );
+    assert_eq!(sender.receivers().unwrap(), 0);
+    sender.wait_until_ready(1).await.unwrap();
+    sender.send("hello").await.unwrap();
+    sleep(HOUR * 99 / 100).await;
+    assert_eq!(node.settings("chat/brief").await.unwrap().settings.expires_idle(), Some(HOUR));
+
+    let (first, second, all) = receiving.await.unwrap();
+    assert!(first.unwrap().unwrap().record.payload == "hello" && second.is_err());
+    assert_eq!((node.channels("").await.unwrap().len(), all.positions().len()), (140, 140));
+    assert_eq!(sender.send("late").await.unwrap_err().kind(), ErrorKind::Deleted);
+}
+
+// NC-ADM-047
+#[tokio::test]
+async fn an_expiry_needs_the_right_to_delete_and_a_sensible_value() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").token("admin");
+    let may = Permissions::CREATE.and(Permissions::CHANGE).and(Permissions::PUBLISH);
+    let node = builder.grant("writer", may).start().await.unwrap();
+    let target = |name| format!("{}/{name}", node.local_addr().unwrap());
+    node.create("plain", Settings::default()).await.unwrap();
+    for (token, expected) in [("writer", Err(ErrorKind::Permission)), ("admin", Ok(()))] {
+        let client = Node::builder().token(token).start().await.unwrap();
+        let send = async {
+            client.sender(target("sent")).settings(expiring()).open().await?.send("x").await?.durable().await
+        };
+        let (created, changed) = (
+            client.create(target("created"), expiring()).await,
+            client.change(target("plain"), expiring()).await,
+        );
+        for outcome in [send.await.map(drop), created.map(drop), changed.map(drop)] {
+            assert_eq!(outcome.map_err(|error| error.kind()), expected);
+        }
+    }
+    for name in ["sent", "created", "plain"] {
+        assert_eq!(node.create(name, expiring()).await.unwrap().settings.expires_idle(), Some(HOUR));
+        assert_eq!(
+            node.create(name, expiring().expire_idle(None)).await.unwrap_err().kind(),
+            ErrorKind::Exists
+        );
+    }
+    for settings in [
+        expiring().partitions(Partitions::new(2).ok()),
+        expiring().expire_idle(Some(Duration::ZERO)),
+        expiring().expire_at(Some(Timestamp(1))),
+    ] {
+        assert_eq!(node.create("refused", settings).await.unwrap_err().kind(), ErrorKind::Denied);
+    }
+    assert_eq!(node.channels("").await.unwrap().len(), 3);
+}
