@@ -1,14 +1,19 @@
 //! The command lines of `netchan create`, `set` and `truncate`.
 
+use std::time::Duration;
+
 use clap::builder::Resettable;
 use clap::{Arg, Args};
+use netchan::{Settings, Timestamp};
 use netchan_formats::time::{self, When};
 
 use super::options::{Home, Keeping, Limits};
+use super::units::{Limit, age_limit};
 
 const CREATE_HELP: &str = "\
 Examples:
   netchan create audit --keep-age 90d
+  netchan create chat/7 --expire-idle 30d --expire-at 2099-01-01
   netchan create clicks --partitions 8
   netchan create mails --queue --ceiling 10G
   netchan create build7:4747/metrics --durability os --keep-age 7d --hold-cursors 20G
@@ -32,6 +37,8 @@ pub(crate) struct Create {
     #[command(flatten)]
     pub(crate) keeping: Keeping,
     #[command(flatten)]
+    pub(crate) expiry: Expiry,
+    #[command(flatten)]
     pub(crate) home: Home,
 }
 
@@ -39,6 +46,7 @@ const SET_HELP: &str = "\
 Examples:
   netchan set app --keep-age 30d --keep-size 50G --keep-records 1000000
   netchan set app --keep-age none
+  netchan set app --expire-idle 90d --expire-at none
   netchan set app --ceiling 60G --when-full block
   netchan set app --keep-free 1M --least-size 10M --least-records 1000
   netchan set build7:4747/app --keep-age 7d --hold-cursors 20G
@@ -60,7 +68,41 @@ pub(crate) struct Set {
     #[command(flatten)]
     pub(crate) limits: Limits,
     #[command(flatten)]
+    pub(crate) expiry: Expiry,
+    #[command(flatten)]
     pub(crate) home: Home,
+}
+
+/// The times at which a whole channel is deleted.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Expiry {
+    /// Delete the whole channel after this time without a record or a receiver (30d, 12h; m is minutes), or `none`
+    #[arg(long, value_name = "AGE", value_parser = age_limit)]
+    expire_idle: Option<Limit<Duration>>,
+    /// Delete the whole channel at this date or time (2099-01-01), or `none`
+    #[arg(long, value_name = "TIME", value_parser = date_limit)]
+    expire_at: Option<Limit<Timestamp>>,
+}
+
+impl Expiry {
+    /// Adds the options that were given to `settings`.
+    pub(crate) fn added_to(&self, mut settings: Settings) -> Settings {
+        if let Some(Limit(time)) = self.expire_idle {
+            settings = settings.expire_idle(time);
+        }
+        if let Some(Limit(time)) = self.expire_at {
+            settings = settings.expire_at(time);
+        }
+        settings
+    }
+}
+
+fn date_limit(text: &str) -> Result<Limit<Timestamp>, String> {
+    match (text != "none").then(|| time::parse(text)).transpose()? {
+        Some(When::Ago(_)) => Err("give a date, or use --expire-idle for a duration".into()),
+        Some(When::At(time)) => Ok(Limit(Some(time))),
+        None => Ok(Limit(None)),
+    }
 }
 
 /// Defaults of new channels do not change one that exists.

@@ -6,7 +6,7 @@ use netchan_formats::time;
 
 use crate::args;
 use crate::commands::kept_settings;
-use crate::commands::retention::{describe, retention};
+use crate::commands::retention::{retention, summary};
 use crate::connect::partitions::{apply, infos};
 use crate::connect::selection::{Selection, select};
 use crate::exit::Exit;
@@ -20,7 +20,7 @@ pub(crate) async fn create(args: args::Create, status: Status) -> Result<Exit> {
     if args.partitions.is_some() && target.name.partition().is_some() {
         bail!("{target} is a partition: give the channel's name without @ and a number");
     }
-    let settings = kept_settings::settings(&args.keeping, args.partitions)?;
+    let settings = args.expiry.added_to(kept_settings::settings(&args.keeping, args.partitions)?);
     let created = match node.create(target.to_string(), settings).await {
         Err(error) if error.kind() == ErrorKind::Exists => {
             match kept_settings::conflict(&node, &target, &args.keeping, args.partitions, |_| true).await? {
@@ -33,7 +33,7 @@ pub(crate) async fn create(args: args::Create, status: Status) -> Result<Exit> {
     if let Some(text) = kept_settings::differing(&target, &args.keeping, &created, |_| true) {
         bail!("{text}");
     }
-    let keeps = describe(&retention(&created.settings));
+    let keeps = summary(&created.settings);
     match args.partitions {
         Some(count) => {
             let partitions = counted(count.into(), "partition");
@@ -45,11 +45,11 @@ pub(crate) async fn create(args: args::Create, status: Status) -> Result<Exit> {
 }
 
 pub(crate) async fn set(args: args::Set, status: Status) -> Result<Exit> {
-    let changes = args.limits.settings();
+    let changes = args.expiry.added_to(args.limits.settings());
     if changes.is_empty() {
         bail!(
             "nothing to change: give at least one of --keep-age, --keep-size, --keep-records, --keep-free, --least-size, \
-             --least-records, --hold-cursors, --queue, --ceiling and --when-full"
+             --least-records, --hold-cursors, --queue, --ceiling, --when-full, --expire-idle and --expire-at"
         );
     }
     let (node, selection) = select(&args.home, &args.target).await?;
@@ -99,7 +99,7 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
             age(limit)
         ));
     }
-    let keeps = describe(&retention);
+    let keeps = summary(&changed.settings);
     Ok(match deleted(first, first_offset(node, target).await) {
         Some(deleted) => format!("{target} keeps {keeps}; {deleted} deleted"),
         None => format!("{target} keeps {keeps}"),

@@ -207,6 +207,7 @@ async fn described(
     rows.extend(stored.content.map(|content| ("content", content.to_string())));
     rows.extend(stored.digest.map(|digest| ("digest", digest.to_string())));
     rows.push(("keeps", retention::describe(&options.retention)));
+    rows.extend(retention::expiry(&stored.settings).map(|expiry| ("expires", expiry)));
     if options.unsealable {
         rows.push(("seal", "it can never be sealed".to_owned()));
     }
@@ -228,6 +229,8 @@ fn json_with_settings(info: &LogInfo, stored: &Description) -> Value {
     value["unsealable"] = json!(options.unsealable);
     value["content"] = json!(stored.content.as_ref().map(Content::as_str));
     value["retention"] = retention::json(&options.retention);
+    value["expire_idle_ns"] = json!(stored.settings.expires_idle().map(|time| time.as_nanos()));
+    value["expire_at"] = json!(stored.settings.expires_at().map(time::rfc3339));
     value
 }
 

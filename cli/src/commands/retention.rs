@@ -1,6 +1,7 @@
 //! A channel's retention, in words and as JSON.
 
 use netchan::{LogOptions, Retention, Settings, WhenFull};
+use netchan_formats::time::rfc3339;
 use serde_json::{Value, json};
 
 use crate::terminal::units::{age, bytes, counted};
@@ -48,6 +49,22 @@ pub(crate) fn describe(retention: &Retention) -> String {
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "everything".to_owned() } else { parts.join(", ") }
+}
+
+/// Describes when a whole channel is deleted, if ever.
+pub(crate) fn expiry(settings: &Settings) -> Option<String> {
+    let idle = settings.expires_idle().map(|time| format!("after {} without use", age(time)));
+    let date = settings.expires_at().map(|time| format!("at {}", rfc3339(time)));
+    idle.into_iter().chain(date).reduce(|idle, date| format!("{idle}, or {date}"))
+}
+
+/// Describes what a channel keeps, and its expiry.
+pub(crate) fn summary(settings: &Settings) -> String {
+    let keeps = describe(&retention(settings));
+    match expiry(settings) {
+        Some(expiry) => format!("{keeps}; it expires {expiry}"),
+        None => keeps,
+    }
 }
 
 /// Retention as JSON. A limit that is not set is null.

@@ -520,3 +520,22 @@ fn serve_deletes_old_records_of_a_channel_that_nobody_opens_and_recv_does_not() 
     });
     assert_eq!(first(&visited), 0);
 }
+
+#[test]
+fn an_expiry_is_shown_and_the_next_node_applies_it() {
+    let dir = channel_app("");
+    dir.run("create brief --expire-idle 3s").success();
+    dir.run("set app --expire-idle 1h --expire-at 2099-01-01T00:00:00Z").success();
+    assert_eq!(info(&dir)["expire_idle_ns"], json!(3_600_000_000_000_u64));
+    dir.run("set app --expire-idle none").success();
+    let lines = dir.run("info app").success().lines();
+    assert!(
+        lines.iter().any(|line| line.starts_with("expires") && line.contains("  at 2099-01-01")),
+        "{lines:?}"
+    );
+    let (node, _) = serving(&dir, "");
+    wait_until("the channel has expired", || {
+        (dir.run("ls --json").success().lines().len() == 1).then_some(())
+    });
+    end(node);
+}

@@ -12,6 +12,8 @@ def test_settings_mean_the_same_as_the_flags_of_the_program(api, node):
     # `create` fails if the channel exists with other settings.
     with api.Sender(target := node.target(), settings=Settings(**LIMITS)):
         node.command("create", target, *(f"--{name.replace('_', '-')}={it}" for name, it in LIMITS.items()))
+    with api.Sender(target := node.target(), settings=Settings(expire_idle=3600)):
+        node.command("create", target, "--expire-idle=1h")
     for kind in api.Sender, api.Caller:
         with kind(target := node.target(), settings=Settings(queue=True, unsealable=True, keep_age=3600)):
             with pytest.raises(subprocess.CalledProcessError):

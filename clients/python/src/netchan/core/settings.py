@@ -10,6 +10,7 @@ from .values import Duration, seconds
 Durability: TypeAlias = Literal["sync", "interval", "os"]
 DURABILITIES = {"sync": 0, "interval": 1, "os": 2, None: 255}
 _COMPRESSION, _UNSEALABLE, _MAX_AGE, _HOLD_CURSORS, _WHEN_FULL = 4, 5, 7, 14, 15
+_EXPIRE_IDLE = 17
 _COUNTS = {
     "keep_size": 8,
     "keep_records": 9,
@@ -56,6 +57,8 @@ class Settings:
     """The node's compression of batches."""
     unsealable: bool = False
     """Refuse to seal the channel."""
+    expire_idle: Duration | None = None
+    """Delete the whole channel after this time without a record or a receiver."""
 
     def __post_init__(self) -> None:
         if self.partitions is not None:
@@ -85,6 +88,8 @@ def _numbered(settings: Settings) -> dict[int, int]:
             values[number] = choices.index(value)
     if settings.keep_age is not None:
         values[_MAX_AGE] = round(seconds(settings.keep_age, "keep_age") * 10**9)
+    if settings.expire_idle is not None:
+        values[_EXPIRE_IDLE] = round(seconds(settings.expire_idle, "expire_idle") * 10**9)
     if settings.queue:
         values[_HOLD_CURSORS] = _QUEUE
     if settings.unsealable:
