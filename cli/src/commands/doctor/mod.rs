@@ -16,6 +16,7 @@ mod disk;
 mod machine;
 mod nodes;
 mod ports;
+mod tables;
 mod times;
 
 use anyhow::{Result, bail};

@@ -10,7 +10,7 @@ use netchan_store::ClusterFile;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use super::{Finding, bucket};
+use super::{Finding, bucket, tables};
 use crate::args::{self, Home};
 use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;
@@ -52,7 +52,7 @@ pub(crate) async fn check_local(
             let what = format!("{name} serves {} and answers in {:.1?}", dir.display(), answer.took);
             all.push(Finding::ok("node", what));
             all.extend(check_members(&members));
-            all.extend(check_cursors("this node", &answer.status));
+            all.extend(tables::check("this node", &answer.status.counters));
             let used = answer.bucket.map(|status| bucket::check("this node", &status));
             all.extend(used.or_else(|| bucket::check_unused(dir)));
             Some(LocalNode { program })
@@ -105,15 +105,6 @@ fn check_members(members: &[MemberInfo]) -> Option<Finding> {
             "open the node's port for UDP too",
         )),
     }
-}
-
-/// Warns of a node that has 80 % of its cursors. At the limit, no new receiver or group can start.
-fn check_cursors(node: &str, status: &NodeStatus) -> Option<Finding> {
-    let (count, limit) = status.counters.cursors().zip(status.counters.cursors_limit())?;
-    let what = format!("{node} has {count} of at most {limit} cursors");
-    let help = "delete unused ones with `netchan cursor rm`, or raise --max-cursors";
-    let finding = if count < limit { Finding::warning } else { Finding::problem };
-    (count >= limit - limit / 5).then(|| finding("cursors", what, help))
 }
 
 fn error_text(answer: Result<Answer>) -> String {
@@ -204,10 +195,14 @@ impl RemoteNode {
         let answer = timeout(TIMEOUT, asked).await;
         let bucket = answer.iter().flatten().find_map(|answer| answer.bucket.as_ref());
         let bucket = bucket.map(|status| bucket::check(&name, status));
-        let cursors = answer.iter().flatten().find_map(|answer| check_cursors(&name, &answer.status));
+        let tables: Vec<_> = answer
+            .iter()
+            .flatten()
+            .flat_map(|answer| tables::check(&name, &answer.status.counters))
+            .collect();
         all.push(self.judge(&name, answer));
         all.extend(bucket);
-        all.extend(cursors);
+        all.extend(tables);
     }
 
     fn judge(&self, name: &str, answer: Result<Result<Answer>, Elapsed>) -> Finding {
