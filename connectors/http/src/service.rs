@@ -177,7 +177,7 @@ impl Routes {
             "/metrics" => {
                 Err(Refusal::forbidden("metrics need the rights `read` and `status` for all channels"))
             }
-            "/v1/node" => self.overview.get(client.rights()?).await,
+            "/v1/node" => self.overview.get(client.rights()?, request.uri.query().unwrap_or_default()).await,
             path => page::get(path)
                 .ok_or_else(|| Refusal::not_found("there is no such path; channels are at /v1/stream/NAME")),
         }

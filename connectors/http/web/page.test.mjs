@@ -318,6 +318,7 @@ test("10,000 channels can be paged, sorted and searched", async () => {
   for (const name of range(0, 40)) await node.run(["create", `shard${name}`, "--partitions", "250"]);
   const page = await open(node.url);
   await timed("first view", () => sees(page, "1–100 of 10,000"));
+  expect((await (await fetch(`${node.url}/v1/node?page=2`)).json()).channels).toHaveLength(100);
   await timed("next page", () => follow(page, "Next").then(() => sees(page, "101–200 of 10,000")));
   await timed("sort", () => follow(page, "Name").then(() => sees(page, "shard39@249")));
   await timed("search", () => submit(page, "Search", "shard7@123").then(() => sees(page, "shard7@123")));

@@ -28,9 +28,12 @@ export function problemOf(error) {
   return error instanceof Refusal ? error.problem : { error: "connection", message: "The node does not answer" };
 }
 
-/** @returns {Promise<Snapshot>} */
-export async function fetchSnapshot() {
-  return (await get("v1/node", AbortSignal.timeout(SNAPSHOT_TIMEOUT_MS))).json();
+/**
+ * @param {string} query
+ * @returns {Promise<Snapshot>}
+ */
+export async function fetchSnapshot(query) {
+  return (await get(`v1/node?${query}`, AbortSignal.timeout(SNAPSHOT_TIMEOUT_MS))).json();
 }
 
 /**

@@ -7,6 +7,24 @@ import { plot, sparkline } from "./plot.js";
 import { table } from "./table.js";
 import { badge, channelLink, emptyState, facts, link, searchField } from "./widgets.js";
 
+/** The node's names for the columns by which it sorts. */
+const SORTS = new Map([
+  ["Records/s", "rate"],
+  ["Records", "records"],
+  ["Size", "bytes"],
+  ["Last record", "last_time"],
+]);
+
+/**
+ * The query for the channels that a route shows.
+ * @param {Route} route
+ */
+export function queryOf({ channel, search = "", sort = "", page = "" }) {
+  if (channel) return `${new URLSearchParams({ page: "1", channel })}`;
+  const order = `${sort.startsWith("-") ? "-" : ""}${SORTS.get(sort.replace(/^-/, "")) ?? "name"}`;
+  return `${new URLSearchParams({ page: /^\d{1,9}$/.test(page) ? page : "1", search, sort: order })}`;
+}
+
 /**
  * @param {Rates} rates
  * @returns {View}
@@ -16,21 +34,20 @@ export function channelsView(rates) {
   return {
     element: h("div", {}, h("header", {}, h("h1", {}, "Channels"), search.input), content),
     update(snapshot, route) {
-      const { channels, now } = snapshot;
-      const matches = search.apply(route);
-      if (channels.length === 0) return patch(content, whyEmpty(snapshot));
-      const rows = channels.filter(({ name }) => matches(name));
-      const totals = facts({
+      const { channels: rows, matching_channels: total, totals, now } = snapshot;
+      search.show(route);
+      if (totals.channels === 0) return patch(content, whyEmpty(snapshot));
+      const summary = facts({
         "Records/s": rate(rates.total.at(-1)),
-        Channels: count(channels.length),
-        Records: count(channels.reduce((sum, channel) => sum + records(channel), 0)),
-        Size: size(channels.reduce((sum, { bytes }) => sum + bytes, 0)),
+        Channels: count(totals.channels),
+        Records: count(totals.records),
+        Size: size(totals.bytes),
       });
       patch(
         content,
-        h("section", { class: "card summary" }, totals, plot(rates.total, rates.spans)),
+        h("section", { class: "card summary" }, summary, plot(rates.total, rates.spans)),
         rows.length
-          ? table({ rows, columns: columns(rates, now), key: ({ name }) => name, route })
+          ? table({ rows, total, columns: columns(rates, now), key: ({ name }) => name, route })
           : emptyState("No channel matches this search"),
       );
     },

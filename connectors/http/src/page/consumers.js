@@ -30,9 +30,10 @@ export function consumersView() {
   return {
     element: h("div", {}, h("header", {}, h("h1", {}, "Consumers"), search.input), content),
     update(snapshot, route) {
-      const matches = search.apply(route);
-      const rows = consumers(snapshot).filter(({ channel, kind, name }) => [channel, kind, name].some(matches));
-      if (rows.length) patch(content, table({ rows, columns: COLUMNS, key, route: { sort: "Lag", ...route } }));
+      search.show(route);
+      const [rows, omitted] = [consumers(snapshot), snapshot.omitted_consumers];
+      const notice = omitted > 0 && h("p", {}, `Search to see the ${plural(omitted, "consumer")} with less lag.`);
+      if (rows.length) patch(content, table({ rows, columns: COLUMNS, key, route: { sort: "Lag", ...route } }), notice);
       else if (route.search) patch(content, emptyState("No consumer matches this search"));
       else patch(content, emptyState("No consumers", "Receivers, cursors and groups of workers appear here."));
     },
@@ -45,7 +46,7 @@ export function consumersView() {
  * @param {Route} route
  */
 export function consumersOfChannel(snapshot, route) {
-  const rows = consumers(snapshot).filter(({ channel }) => channel === route.channel);
+  const rows = consumers(snapshot);
   return rows.length > 0 && table({ rows, columns: COLUMNS.slice(1), key, route, pageSize: 6 });
 }
 

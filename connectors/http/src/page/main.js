@@ -2,7 +2,7 @@
 
 import { fetchSnapshot, problemOf, token } from "./api.js";
 import { channelView } from "./channel.js";
-import { channelsView } from "./channels.js";
+import { channelsView, queryOf } from "./channels.js";
 import { consumersView } from "./consumers.js";
 import { h, patch } from "./dom.js";
 import { loginForm } from "./login.js";
@@ -30,6 +30,10 @@ const banner = h("div", { role: "alert" });
 const main = h("main", { tabindex: "-1" }, emptyState("Connecting…"));
 /** @type {Snapshot | undefined} */
 let snapshot;
+/** The query that the snapshot answers. */
+let answered = "";
+/** Ends the pause between two polls. */
+let pollNow = () => {};
 /** @type {{id: string, view: View} | undefined} */
 let shown;
 
@@ -44,6 +48,7 @@ function render() {
     ),
   );
   if (!snapshot) return;
+  if (answered !== queryOf(route)) return pollNow();
   const id = href({ view: tab.view, channel: route.channel });
   if (shown?.id !== id) {
     shown?.view.close?.();
@@ -75,11 +80,12 @@ async function poll() {
   for (;;) {
     const began = performance.now();
     const slow = setTimeout(warn, SLOW_MS, "The node is slow to answer.");
-    const answer = await fetchSnapshot().catch(problemOf);
+    const query = queryOf(currentRoute());
+    const answer = await fetchSnapshot(query).catch(problemOf);
     clearTimeout(slow);
     forget.hidden = !token.get();
     if ("now" in answer) {
-      snapshot = answer;
+      [snapshot, answered] = [answer, query];
       rates.add(snapshot);
       warn();
       render();
@@ -89,9 +95,13 @@ async function poll() {
     } else {
       warn(`${answer.message}. Trying again…`);
     }
+    if (query !== queryOf(currentRoute())) continue;
     const pause = Math.min(MAX_POLL_MS, Math.max(POLL_MS, POLL_FACTOR * (performance.now() - began)));
     // A hidden tab gets no animation frames, so it stops polling.
-    await new Promise((resolve) => setTimeout(() => requestAnimationFrame(resolve), pause));
+    await new Promise((resolve) => {
+      pollNow = () => resolve(0);
+      setTimeout(() => requestAnimationFrame(resolve), pause);
+    });
   }
 }
 

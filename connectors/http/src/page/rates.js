@@ -15,22 +15,20 @@ export class Rates {
   #time = Number.NaN;
 
   /** @param {Snapshot} snapshot */
-  add({ now, channels }) {
+  add({ now, channels, totals }) {
     const span = (Date.parse(now) - this.#time) / 1000;
     if (span === 0) return; // the node has answered from its cache
     const before = this.#channels;
     this.#time = Date.parse(now);
     this.#channels = new Map();
-    let total = 0;
     for (const { name, log, next } of channels) {
       const old = before.get(name);
       const series = span > 0 && old?.log === log ? push(old.series, Math.max(0, next - old.next) / span) : [];
-      total += series.at(-1) ?? 0;
       this.#channels.set(name, { log, next, series });
     }
     if (span > 0) {
       push(this.spans, span);
-      push(this.total, total);
+      push(this.total, totals.rate);
     }
   }
 

@@ -14,18 +14,20 @@ const COLLATOR = new Intl.Collator("en", { numeric: true });
  * @param {(row: Row) => string} table.key Identifies a row over updates.
  * @param {Route} table.route Its `sort` is the title of a column, after a minus for the reverse order.
  * @param {number} [table.pageSize]
+ * @param {number} [table.total] The number of all rows, if the node has sorted them and sent only this page.
  */
-export function table({ rows, columns, key, route, pageSize = 100 }) {
+export function table({ rows, columns, key, route, pageSize = 100, total }) {
   const isReversed = route.sort?.startsWith("-") ?? false;
   const sorting = columns.find(({ title }) => title === route.sort?.replace(/^-/, "")) ?? columns[0];
   const sorted = rows.map((row) => ({ row, value: sorting.order?.(row) ?? 0 }));
-  sorted.sort((a, b) => compare(a.value, b.value) * (isReversed ? -1 : 1));
+  if (!total) sorted.sort((a, b) => compare(a.value, b.value) * (isReversed ? -1 : 1));
   const direction = (typeof sorted[0]?.value === "string") === isReversed ? "descending" : "ascending";
 
-  const pages = Math.ceil(rows.length / pageSize);
+  const length = total ?? rows.length;
+  const pages = Math.ceil(length / pageSize);
   const page = Math.max(1, Math.min(pages, Math.trunc(Number(route.page)) || 1));
   const first = (page - 1) * pageSize;
-  const shown = sorted.slice(first, first + pageSize);
+  const shown = total ? sorted : sorted.slice(first, first + pageSize);
 
   const head = columns.map((column) => {
     const sort = column === sorting && !isReversed ? `-${column.title}` : column.title;
@@ -38,7 +40,7 @@ export function table({ rows, columns, key, route, pageSize = 100 }) {
   const pager = h(
     "footer",
     {},
-    `${count(first + 1)}–${count(first + shown.length)} of ${count(rows.length)}`,
+    `${count(first + 1)}–${count(first + shown.length)} of ${count(length)}`,
     page > 1 && link({ ...route, page: `${page - 1}` }, "Previous"),
     page < pages && link({ ...route, page: `${page + 1}` }, "Next"),
   );

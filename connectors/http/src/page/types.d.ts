@@ -11,6 +11,9 @@ interface Snapshot {
   volume_total: number | null;
   bucket: Bucket | null;
   members: { node: string; name: string; state: string; since: string; addresses: string[] }[];
+  totals: { channels: number; records: number; bytes: number; rate: number };
+  matching_channels: number;
+  omitted_consumers: number;
   channels: Channel[];
   readers: Reader[];
   cursors: Cursor[];

@@ -34,13 +34,11 @@ export function searchField() {
   return {
     input,
     /**
-     * Shows the route's search, and returns a test for it.
+     * Shows the route's search.
      * @param {Route} route
      */
-    apply({ search = "" }) {
+    show({ search = "" }) {
       if (input.value !== search) input.value = search;
-      const wanted = search.trim().toLowerCase();
-      return (/** @type {string} */ text) => text.toLowerCase().includes(wanted);
     },
   };
 }

@@ -1,15 +1,20 @@
 //! `/v1/node`: the state of the node as JSON, for its page. A token sees what it would see on the wire.
 
+mod selection;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::StatusCode;
 use netchan::{
-    BucketStatus, Counter, CursorInfo, Error, GroupInfo, LogInfo, MemberInfo, Node, NodeStatus, Permissions,
-    ReaderInfo, ReaderKind, Rights, Timestamp,
+    BucketStatus, ChannelName, Counter, CursorInfo, Error, GroupInfo, LogInfo, MemberInfo, Node, NodeStatus,
+    Permissions, ReaderInfo, ReaderKind, Rights, Timestamp,
 };
 use netchan_formats::time::rfc3339;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
+use self::selection::{Channel, Selection};
 use crate::cache::Cached;
 use crate::members;
 use crate::response::{JSON, Refusal, Response, typed};
@@ -19,20 +24,25 @@ pub(crate) struct Overview(Cached<Arc<Snapshot>>);
 
 impl Overview {
     pub(crate) fn new(node: &Node) -> Overview {
-        let node = node.clone();
+        let (node, last) = (node.clone(), Arc::new(Mutex::new(Arc::<Snapshot>::default())));
         Overview(Cached::new(move || {
-            let node = node.clone();
-            async move { Snapshot::take(&node).await.map(Arc::new).map_err(|error| error.to_string()) }
+            let (node, last) = (node.clone(), Arc::clone(&last));
+            async move {
+                let mut last = last.lock().await;
+                *last = Arc::new(Snapshot::take(&node, &last).await.map_err(|error| error.to_string())?);
+                Ok(Arc::clone(&last))
+            }
         }))
     }
 
-    pub(crate) async fn get(&self, rights: Rights) -> Result<Response, Refusal> {
+    pub(crate) async fn get(&self, rights: Rights, query: &str) -> Result<Response, Refusal> {
         if !rights.anywhere().has(Permissions::READ) && !rights.anywhere().has(Permissions::STATUS) {
             return Err(Refusal::forbidden("the token lacks the right `read` or `status`"));
         }
+        let selection = Selection::parse(query)?;
         let snapshot = self.0.get().await.map_err(Refusal::unavailable)?;
         // Many channels take too long for a thread that serves records.
-        let text = tokio::task::spawn_blocking(move || snapshot.json(&rights).to_string()).await;
+        let text = tokio::task::spawn_blocking(move || snapshot.json(&rights, &selection).to_string()).await;
         Ok(typed(StatusCode::OK, JSON, text.map_err(Refusal::unavailable)?))
     }
 }
@@ -43,38 +53,45 @@ struct Snapshot {
     bucket: Option<BucketStatus>,
     members: Vec<MemberInfo>,
     /// Sorted by name.
-    channels: Vec<LogInfo>,
+    channels: Vec<Channel>,
+    /// The time since the snapshot before.
+    span: Duration,
     readers: Vec<ReaderInfo>,
     cursors: Vec<CursorInfo>,
     groups: Vec<GroupInfo>,
 }
 
 impl Snapshot {
-    async fn take(node: &Node) -> Result<Snapshot, Error> {
+    async fn take(node: &Node, last: &Snapshot) -> Result<Snapshot, Error> {
         let (bucket, members) = (node.own_bucket_status(), node.list_members("").await.unwrap_or_default());
         if bucket.is_some() && !node.is_holder() {
             return Ok(Snapshot { status: node.own_status().await?, bucket, members, ..Snapshot::default() });
         }
+        let status = node.status("").await?;
+        let grown = |info: LogInfo| {
+            let before = last.info(&info.name).filter(|before| before.id == info.id);
+            Channel { growth: before.map_or(0, |before| info.next.0.saturating_sub(before.next.0)), info }
+        };
         Ok(Snapshot {
             bucket,
             members,
-            status: node.status("").await?,
-            channels: node.channels("").await?,
+            span: status.now.since(last.status.now),
+            status,
+            channels: node.channels("").await?.into_iter().map(grown).collect(),
             readers: node.readers("").await?.readers,
             cursors: node.cursors("").await?,
             groups: node.groups("").await?,
         })
     }
 
-    fn json(&self, rights: &Rights) -> Value {
-        let reads = |name| rights.sees(Permissions::READ, name);
+    fn info(&self, name: &ChannelName) -> Option<&LogInfo> {
+        let found = self.channels.binary_search_by(|channel| channel.info.name.cmp(name));
+        found.ok().map(|index| &self.channels[index].info)
+    }
+
+    fn json(&self, rights: &Rights, selection: &Selection) -> Value {
         let (status, sees_node) = (&self.status, rights.sees_all(Permissions::STATUS));
         let counter = |counter| status.counters.get(counter).filter(|_| sees_node);
-        // The cursor of a group is shown as that group.
-        let is_group =
-            |cursor: &CursorInfo| self.groups.binary_search_by(|group| group.key.cmp(&cursor.key)).is_ok();
-        let cursors = self.cursors.iter().filter(|cursor| reads(&cursor.key.channel) && !is_group(cursor));
-        let readers = self.readers.iter().filter(|reader| rights.sees(Permissions::STATUS, &reader.channel));
         let members = self.members.iter().filter(|_| rights.anywhere().has(Permissions::READ));
         let mut all = json!({
             "node": status.node.to_string(),
@@ -87,11 +104,55 @@ impl Snapshot {
             "bucket": self.bucket.as_ref().filter(|_| sees_node).map(bucket),
         });
         all["members"] = members.map(members::json).collect();
-        all["channels"] = self.channels.iter().filter(|info| reads(&info.name)).map(channel).collect();
-        all["readers"] = readers.map(|reader| self.reader(reader)).collect();
-        all["cursors"] = cursors.map(|cursor| self.cursor(cursor)).collect();
-        all["groups"] = self.groups.iter().filter(|group| reads(&group.key.channel)).map(group).collect();
+        self.add_channels(&mut all, rights, selection);
+        self.add_consumers(&mut all, rights, selection);
         all
+    }
+
+    fn add_channels(&self, all: &mut Value, rights: &Rights, selection: &Selection) {
+        let mut channels: Vec<_> =
+            self.channels.iter().filter(|it| rights.sees(Permissions::READ, &it.info.name)).collect();
+        let sum =
+            |value: fn(&Channel) -> u64| channels.iter().copied().map(value).fold(0, u64::saturating_add);
+        all["totals"] = json!({
+            "channels": channels.len(),
+            "records": sum(|it| it.info.records()),
+            "bytes": sum(|it| it.info.bytes),
+            "rate": sum(|it| it.growth) as f64 / self.span.as_secs_f64(),
+        });
+        channels.retain(|it| selection.has(&it.info.name, &[]));
+        all["matching_channels"] = channels.len().into();
+        all["channels"] = selection.page(&mut channels).iter().map(|it| channel(&it.info)).collect();
+    }
+
+    fn add_consumers(&self, all: &mut Value, rights: &Rights, selection: &Selection) {
+        let shows =
+            |right, channel, kind, name| rights.sees(right, channel) && selection.has(channel, &[kind, name]);
+        // The cursor of a group is shown as that group.
+        let cursors = self
+            .cursors
+            .iter()
+            .filter(|it| self.groups.binary_search_by(|group| group.key.cmp(&it.key)).is_err());
+        let mut cursors: Vec<_> = cursors
+            .filter(|it| shows(Permissions::READ, &it.key.channel, "cursor", it.key.cursor.as_str()))
+            .collect();
+        let mut groups: Vec<_> = self
+            .groups
+            .iter()
+            .filter(|it| shows(Permissions::READ, &it.key.channel, "group", it.key.cursor.as_str()))
+            .collect();
+        let mut readers: Vec<_> = self
+            .readers
+            .iter()
+            .filter(|it| shows(Permissions::STATUS, &it.channel, "receiver", &it.peer))
+            .collect();
+        let omitted = selection.cut(&mut cursors, |it| it.behind(self.info(&it.key.channel)?))
+            + selection.cut(&mut groups, |it| it.open.checked_add(it.waiting))
+            + selection.cut(&mut readers, |it| it.lag());
+        all["omitted_consumers"] = omitted.into();
+        all["readers"] = readers.into_iter().map(|reader| self.reader(reader)).collect();
+        all["cursors"] = cursors.into_iter().map(|cursor| self.cursor(cursor)).collect();
+        all["groups"] = groups.into_iter().map(group).collect();
     }
 
     fn reader(&self, reader: &ReaderInfo) -> Value {
@@ -108,8 +169,7 @@ impl Snapshot {
     }
 
     fn cursor(&self, cursor: &CursorInfo) -> Value {
-        let found = self.channels.binary_search_by(|info| info.name.cmp(&cursor.key.channel));
-        let info = found.ok().map(|index| &self.channels[index]);
+        let info = self.info(&cursor.key.channel);
         json!({
             "channel": cursor.key.channel.as_str(),
             "name": cursor.key.cursor.as_str(),
