@@ -220,7 +220,11 @@ impl Events {
     pub(crate) fn forward(&self, event: Event) {
         let mut queue = self.lock();
         if queue.events.len() == MAX_EVENTS {
-            queue.events.pop_front();
+            // A pattern of many channels has many of these. They must not push out the news that a channel is gone.
+            let is_routine =
+                |event: &Event| matches!(event, Event::Joined { .. } | Event::Left { is_deleted: false, .. });
+            let dropped = queue.events.iter().position(is_routine).unwrap_or(0);
+            queue.events.remove(dropped);
             queue.missed += 1;
         }
         queue.events.push_back(event);

@@ -12,6 +12,8 @@ impl ChannelSubscription {
     /// Closes the stream, and discards what was not given out yet. Reading continues there after [`resume`](Self::resume).
     pub(crate) fn pause(&mut self, reconnect: &mut Reconnect) {
         self.is_paused = true;
+        // Nobody else takes them, and each reopening would add one.
+        while self.events.try_next().is_some() {}
         self.receiver.close_stream(reconnect);
         if self.is_reading() {
             self.receiver.reset_to_position();

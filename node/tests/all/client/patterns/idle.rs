@@ -127,6 +127,21 @@ fn an_idle_channel_keeps_its_filter_and_a_start_that_is_still_to_come() {
     assert_eq!((later.take(), filtered.take()), (each(&[]), each(&[("logs/1", 2..3)])));
 }
 
+#[test]
+fn the_news_of_a_replaced_channel_outlasts_the_events_of_all_others() {
+    let node = node_with(CHANNELS);
+    let mut first = Run::new(&node, pattern("logs/*"));
+    first.take();
+    node.core.delete(&name("logs/0")).unwrap();
+    fill(&node, "logs/0", 1);
+    let mut second = Run::new(
+        &node,
+        PatternOptions { resume: Some(first.client.positions()), follow: false, ..pattern("logs/*") },
+    );
+    assert_eq!(second.take(), each(&[("logs/0", 0..1)]));
+    assert!(events(&mut second.client).iter().any(|event| event.starts_with("Recreated")));
+}
+
 /// NC-PAT-016, NC-PAT-040
 #[test]
 fn each_record_comes_once_through_cuts_pauses_deletions_and_new_receivers() {
