@@ -70,13 +70,13 @@ impl Store {
         self.0.state.sync()
     }
 
-    /// Gives each channel that never had an expiry the one that `of` returns for its log. Opens no log. Blocks on the disk.
+    /// Gives each channel that never had an expiry the one that `of` returns for its log, except partitions. Opens no log. Blocks on the disk.
     ///
     /// # Errors
     /// As [`StateLog::put`](crate::StateLog::put).
     pub fn import_expiry(&self, of: impl Fn(LogId) -> Option<Settings>) -> Result<(), StoreError> {
         for channel in self.all_channels() {
-            let Some(settings) = of(channel.id) else { continue };
+            let Some(settings) = of(channel.id).filter(|_| channel.partitions.is_none()) else { continue };
             let mut slot = locked(&channel.slot);
             if slot.expiry.is_none() && channel.exists() {
                 self.set_expiry(&channel, &mut slot, &settings)?;

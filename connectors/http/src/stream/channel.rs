@@ -168,7 +168,9 @@ impl Channel {
 
     /// Gives the expiry in the note to a channel that never had one, and returns the one that holds.
     async fn apply_expiry(&self, noted: Expiry, actual: &Settings) -> Result<Expiry, Error> {
-        let Some(wanted) = noted.settings() else { return Ok(Expiry::of(actual)) };
+        let Some(wanted) = noted.settings().filter(|_| self.name.partition().is_none()) else {
+            return Ok(Expiry::of(actual));
+        };
         if actual.iter().any(|(setting, _)| setting.is_expiry()) {
             // The settings cut an idle time of centuries short.
             return Ok(if Expiry::of(actual) == Expiry::of(&wanted) { noted } else { Expiry::of(actual) });

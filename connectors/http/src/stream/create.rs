@@ -59,6 +59,9 @@ impl Create {
 
     pub(super) async fn run(self, channel: &Channel, payload: &Payload) -> Result<Response, Refusal> {
         let records = payload.records(&self.config.media_type)?;
+        if self.config.expiry != Expiry::Never && channel.name.partition().is_some() {
+            return Err(Refusal::invalid("a partition cannot expire"));
+        }
         let alone = channel.turn.write().await;
         let found = match channel.load(&alone).await {
             Err(error) if error.kind() == ErrorKind::NoChannel => {

@@ -93,3 +93,10 @@ async fn an_expiry_that_was_removed_natively_stays_removed() {
     site.read("a").await;
     assert!(exists_after(&site, 300).await);
 }
+
+#[tokio::test]
+async fn a_partition_cannot_expire() {
+    let site = Site::in_memory().await;
+    site.node.sender("a").partitions(2).open().await.unwrap();
+    site.call("PUT a@0", &[TTL], "").await.is(400);
+}
