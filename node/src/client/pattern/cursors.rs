@@ -201,7 +201,11 @@ impl PatternCore {
                 }
                 Some(outcome) => self.commits.see_outcome(outcome),
                 None if subscription.is_committing() => {
+                    let is_unsent = subscription.has_unsent_commit();
                     self.commits.unanswered.push_front(name);
+                    if is_unsent {
+                        self.send_commits(now);
+                    }
                     break;
                 }
                 // That of a channel that was created again has no commit.

@@ -73,6 +73,11 @@ impl ChannelSubscription {
         self.cursor.as_ref().is_some_and(|cursor| cursor.commit.is_some())
     }
 
+    /// Returns true if a commit waits for a free stream, a connection or its cursor.
+    pub(crate) fn has_unsent_commit(&self) -> bool {
+        self.cursor.as_ref().is_some_and(|cursor| cursor.commit.is_some() && cursor.commit_request.is_none())
+    }
+
     /// Moves the cursor to `position`; [`take_outcome`](Self::take_outcome) says when it is done. Replaces a commit that has
     /// no outcome yet.
     pub(crate) fn commit(&mut self, position: Positions, reconnect: &mut Reconnect) {
