@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{ErrorKind, Node, Partitions, Permissions, Settings, Timestamp};
+use netchan::{ErrorKind, Node, Partitions, Permissions, Settings, Start, Timestamp};
 use tokio::time::sleep;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -73,4 +73,32 @@ async fn an_expiry_needs_the_right_to_delete_and_a_sensible_value() {
         assert_eq!(node.create("refused", settings).await.unwrap_err().kind(), ErrorKind::Denied);
     }
     assert_eq!(node.channels("").await.unwrap().len(), 3);
+}
+
+// NC-PAT-039, NC-PAT-040
+#[tokio::test]
+#[ignore = "slow"]
+async fn more_channels_are_received_and_committed_than_can_have_streams() {
+    const CHANNELS: usize = 17_000;
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::builder().data_dir(dir.path()).start().await.unwrap();
+    let fill = |first| {
+        let node = node.clone();
+        async move {
+            for number in (first..CHANNELS).step_by(32) {
+                let sender = node.sender(format!("chat/{number}")).open().await.unwrap();
+                sender.send("x").await.unwrap().durable().await.unwrap();
+            }
+        }
+    };
+    (0..32).map(fill).collect::<tokio::task::JoinSet<_>>().join_all().await;
+    let builder = || node.receiver_of("chat/*").from(Start::Earliest).cursor("view");
+    let (mut all, mut seen) = (builder().open().await.unwrap(), std::collections::HashSet::new());
+    for _ in 0..CHANNELS {
+        assert!(seen.insert(all.recv().await.unwrap().unwrap().channel));
+    }
+    all.commit_received().await.unwrap();
+    assert!(builder().follow(false).open().await.unwrap().recv().await.unwrap().is_none());
+    let counters = node.own_status().await.unwrap().counters;
+    assert_eq!((counters.readers(), counters.peers_at_fault()), (Some(0), Some(0)));
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use netchan_proto::CursorName;
-use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::wire::Counters;
 
 use super::*;
@@ -186,14 +185,4 @@ fn each_record_comes_once_through_cuts_pauses_deletions_and_new_receivers() {
             }
         }
     }
-}
-
-/// NC-PAT-039, NC-PAT-040
-#[test]
-#[ignore = "slow"]
-fn more_channels_are_received_and_committed_than_can_have_streams() {
-    let mut run = Run::new(&node_with(MAX_MATCHES + 500), with_cursor());
-    assert_eq!(run.take().len(), MAX_MATCHES + 500);
-    run.commit().unwrap();
-    assert_eq!((run.wire.dials, run.counter(Counters::readers)), (999, 0));
 }
