@@ -146,12 +146,14 @@ fn without_the_safe_node_new_commands_fail_and_running_ones_wait() {
     node.kill();
     writeln!(input, "2").unwrap();
     assert_fails(&dir, "info app", 1, &url(&dir));
-    assert_fails(&dir, "serve --listen none", 1, &url(&dir));
     assert!(receiver.is_running());
-    let _node = serve(&dir, SAFE, "serving");
+    let (node, _) = serve(&dir, SAFE, "serving");
     drop(input);
     sender.wait().success();
     assert_eq!(receiver.wait().success().lines(), ["1", "2"]);
+    // Waiting commands lock the directory for moments, and `serve` would take one of them for its holder.
+    node.kill();
+    assert_fails(&dir, "serve --listen none", 1, &url(&dir));
 }
 
 #[test]

@@ -142,8 +142,11 @@ fn a_lone_serve_beside_another_program_is_no_cluster() {
     dir.run_with_stdin("send x", b"a\n").success();
     let first = dir.spawn("recv x --from earliest");
     first.wait_for_stdout(2);
+    // Otherwise it may return the data directory before it is named.
+    first.signal("STOP");
     let mut serve = dir.spawn("serve --listen 127.0.0.1:0 --token-file token");
     serve.wait_for_line("another program, netchan recv (process ");
+    first.signal("CONT");
     let plain = "netchan: there is no channel typo; netchan ls lists the existing ones. On another machine, it would be HOST:PORT/typo\n";
     assert_eq!(dir.run("recv typo --no-follow --last 1").code(1).stderr, plain);
     first.kill();
