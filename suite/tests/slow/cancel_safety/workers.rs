@@ -176,6 +176,13 @@ async fn check<A: AsyncRuntime>(
     if let Some(own) = fixture.counts.cut("Node::own_notes", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().is_empty());
     }
+    let import =
+        A::future(pair.server.import_expiry(netchan_proto::ProducerId(*b"one without note"), |_| None));
+    if let Some(imported) =
+        fixture.counts.cut("Node::import_expiry", DropAfter::random(rng), import).await.ready()
+    {
+        imported.unwrap();
+    }
     let own = A::future(pair.server.own_groups());
     if let Some(own) = fixture.counts.cut("Node::own_groups", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|group| group.key == groups[0].key));
