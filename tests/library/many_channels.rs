@@ -97,6 +97,7 @@ async fn more_channels_are_received_and_committed_than_can_have_streams() {
     for _ in 0..CHANNELS {
         assert!(seen.insert(all.recv().await.unwrap().unwrap().channel));
     }
+    assert_eq!(all.try_recv().unwrap_err().kind(), ErrorKind::TimedOut);
     all.commit_received().await.unwrap();
     assert!(builder().follow(false).open().await.unwrap().recv().await.unwrap().is_none());
     let counters = node.own_status().await.unwrap().counters;
