@@ -6,7 +6,7 @@
 
 mod cursor_index;
 mod marks;
-mod notes;
+pub(crate) mod notes;
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;

@@ -21,7 +21,7 @@ use crate::state_log::{Change, NOTE};
 use crate::store::close_note_key;
 use crate::store::directory::{self, COPY};
 use crate::store::shared_sync::SharedSync;
-use crate::{ClusterFile, StateLog, Store, StoreError, StoreOptions, cursor_entry};
+use crate::{ClusterFile, Commit, StateLog, Store, StoreError, StoreOptions, cursor_entry};
 
 /// Files that belong to the old identity: the node's key for TLS, and the list of its clones.
 const OUTDATED: [&str; 2] = ["tls.pem", ClusterFile::Clones.name()];
@@ -112,7 +112,7 @@ fn check(disk: &dyn Disk) -> Result<(), StoreError> {
 }
 
 fn copy_logs(disk: &dyn Disk, store: &Store) -> Result<(), StoreError> {
-    for meta in directory::channels(disk)? {
+    for meta in directory::channels(disk, Commit::Manual)? {
         copy_log(disk, &directory::path(meta.id), &copy_path(meta.id), &meta, LogId(store.new_id()))?;
     }
     disk.sync_dir("channels").map_err(failed("syncing", "channels"))

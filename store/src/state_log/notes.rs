@@ -42,7 +42,7 @@ impl Notes {
     }
 }
 
-fn prefix(log: LogId) -> Vec<u8> {
+pub(crate) fn prefix(log: LogId) -> Vec<u8> {
     [NOTE, &log.0[..]].concat()
 }
 

@@ -13,7 +13,7 @@ use super::{Store, directory};
 use crate::disk::Disk;
 use crate::log::{CloseNote, IdleLog, Log, Past, Reading, size_limits};
 use crate::meta::{self, Meta};
-use crate::state_log::NOTE;
+use crate::state_log::notes;
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError};
 
@@ -51,7 +51,7 @@ pub(super) struct Slot {
     /// Reports a change of the open log to the watchers.
     pub(super) reporter: Option<Waker>,
     pub(super) expiry: Option<Box<Expiry>>,
-    /// The log was asked for since its last deadline.
+    /// The open log was asked for again since its last deadline.
     pub(super) was_used: bool,
     /// Somebody has got the log. An opening for retention does not count, so the first caller still sets the options.
     was_returned: bool,
@@ -63,6 +63,10 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    pub(super) fn is_unread(&self) -> bool {
+        self.log.is_none() && self.closed_info().is_none()
+    }
+
     pub(super) fn closed_info(&self) -> Option<&LogInfo> {
         self.idle.as_ref().map(|idle| &idle.info).or(self.listed.as_deref())
     }
@@ -247,7 +251,7 @@ impl Store {
         if options.is_some() && self.0.env.is_read_only {
             return Err(meta::read_only(&directory::path(slot.meta.id)));
         }
-        slot.was_used = true;
+        slot.was_used = slot.log.is_some();
         if let Some(log) = &slot.log {
             if log.0.is_poisoned() {
                 tracing::info!(channel = %slot.meta.name, "opening a log again that had failed");
@@ -378,11 +382,11 @@ impl Store {
         channels.created.remove(id);
         drop(channels);
         self.0.changes.note(name);
-        let prefixes = [super::close_note_key(id), [NOTE, &id.0].concat()];
+        let prefixes = [super::close_note_key(id), notes::prefix(id)];
         // Any change also drops the orphans that are too many now.
         let removed = self.0.state.change(|values| {
-            let notes = prefixes.iter().flat_map(|prefix| values.scan_after(prefix, None));
-            Ok::<_, StoreError>(((), notes.map(|(key, _)| (key.to_vec(), None)).collect()))
+            let entries = prefixes.iter().flat_map(|prefix| values.scan_after(prefix, None));
+            Ok::<_, StoreError>(((), entries.map(|(key, _)| (key.to_vec(), None)).collect()))
         });
         if let Err(error) = removed {
             // The note of a log that does not exist is never read.

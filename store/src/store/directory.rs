@@ -5,11 +5,12 @@ use std::io;
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
 use super::identity::Identities;
+use super::parallel;
 use super::shared_sync::SharedSync;
 use crate::disk::{Disk, Open, if_found};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
-use crate::{LogOptions, StoreError, quarantine};
+use crate::{Commit, LogOptions, StoreError, quarantine};
 
 /// The suffix of a directory that is being removed.
 const TRASH: &str = ".trash";
@@ -62,7 +63,7 @@ pub(super) fn state_meta(
 }
 
 /// The metas of all channels, in the order of their names. Removes directories whose creation or deletion was interrupted.
-pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
+pub(crate) fn channels(disk: &dyn Disk, commit: Commit) -> Result<Vec<Meta>, StoreError> {
     // A process that created or deleted a channel may have been killed before it synced the directory.
     let is_read_only = disk.is_read_only();
     if !is_read_only {
@@ -75,7 +76,9 @@ pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
     if !is_read_only {
         deleted.iter().try_for_each(|id| delete_in_place(disk, *id))?;
     }
-    for name in names {
+    // A meta that is not found this way is read again below, where its error is handled.
+    let intact = parallel::map(commit, &names, |name| meta(disk, name.parse().ok()?).ok().flatten());
+    for (name, intact) in names.into_iter().zip(intact) {
         let dir = join("channels", &name);
         if name.ends_with(TRASH) {
             if !is_read_only {
@@ -84,7 +87,7 @@ pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
             continue;
         }
         let Some(id) = name.parse().ok().filter(|id| !deleted.contains(id)) else { continue };
-        match find_meta(disk, &dir)? {
+        match intact.map_or_else(|| find_meta(disk, &dir), |meta| Ok(Some(meta)))? {
             Some(meta) if meta.id == id => metas.push(meta),
             Some(_) => tracing::error!(dir, "ignoring a directory: its meta belongs to another channel"),
             None if has_segments(disk, &dir)? => {

@@ -184,18 +184,19 @@ impl Store {
         if slot.must_delete {
             return self.delete_slot(channel, slot);
         }
-        if is_due(slot) {
+        if !is_due(slot) {
+            return Ok(());
+        }
+        let date = slot.expiry.as_ref().and_then(|expiry| expiry.settings.expires_at());
+        if date.is_none_or(|date| date > self.0.env.options.clock.now()) {
             let log = slot.log.clone().map_or_else(|| self.load_for_upkeep(slot), Ok)?;
-            let (end, date) =
-                (log.queued(), slot.expiry.as_ref().and_then(|expiry| expiry.settings.expires_at()));
+            let end = log.queued();
             // A sender may append at any moment, and then the channel is not idle.
-            if date.is_some_and(|date| date <= self.0.env.options.clock.now())
-                || (is_due(slot) && log.0.refuse_after(end))
-            {
-                tracing::info!(channel = %slot.meta.name, "the channel has expired");
-                return self.delete_slot(channel, slot);
+            if !(is_due(slot) && log.0.refuse_after(end)) {
+                return Ok(());
             }
         }
-        Ok(())
+        tracing::info!(channel = %slot.meta.name, "the channel has expired");
+        self.delete_slot(channel, slot)
     }
 }

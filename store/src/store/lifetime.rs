@@ -7,7 +7,7 @@ use netchan_proto::{LogId, Settings, Timestamp};
 
 use crate::clock::Clock;
 use crate::log::Reading;
-use crate::state_log::NOTE;
+use crate::state_log::notes;
 
 /// Stands for the last use while a channel is read. After a restart, its idle time then begins anew.
 pub(super) const IN_USE: Timestamp = Timestamp(i64::MAX);
@@ -43,7 +43,7 @@ impl Expiry {
 
     /// It has the prefix of notes, so that every release deletes and renames it with its log.
     pub(super) fn key(log: LogId) -> Vec<u8> {
-        [NOTE, &log.0, b"!"].concat()
+        [&notes::prefix(log)[..], b"!"].concat()
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -5,10 +5,10 @@ use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::Counter;
-use netchan_proto::{ChannelName, LogInfo};
+use netchan_proto::{ChannelName, LogId, LogInfo};
 
 use super::channel::{Channel, Slot};
-use super::{Store, directory};
+use super::{Store, directory, parallel};
 use crate::StoreError;
 use crate::sync::locked;
 
@@ -38,9 +38,15 @@ impl Store {
             let mut later = channels.by_name.range::<ChannelName, _>((start, Bound::Unbounded));
             later.find(|(name, channel)| matches(name) && channel.exists()).map(|(name, _)| name.clone())
         };
-        let names = std::iter::successors(next(after), |name| next(Some(name)));
+        let mut names = std::iter::successors(next(after), |name| next(Some(name)));
+        let first: Vec<ChannelName> = names.by_ref().take(limit).collect();
+        let mut unread: Vec<_> = first.iter().filter_map(|name| self.channel(name)).collect();
+        unread.retain(|channel| channel.slot.try_lock().is_ok_and(|slot| slot.is_unread()));
+        parallel::map(self.0.env.options.commit, &unread, |channel| {
+            self.read_info(&mut locked(&channel.slot))
+        });
         let info = |channel: &Channel| self.info(channel, &mut locked(&channel.slot));
-        let infos = names.filter_map(|name| match info(&*self.channel(&name)?) {
+        let infos = first.into_iter().chain(names).filter_map(|name| match info(&*self.channel(&name)?) {
             Ok(info) => info,
             Err(error) => {
                 tracing::warn!(channel = %name, %error, "cannot open a channel: leaving it out of a list");
@@ -50,11 +56,20 @@ impl Store {
         infos.take(limit).collect()
     }
 
+    /// The ID and name of each log, in the order of names. Never blocks.
+    #[doc(hidden)]
+    pub fn names(&self) -> Vec<(LogId, ChannelName)> {
+        let channels = locked(&self.0.channels);
+        let existing = channels.by_name.iter().filter(|(_, channel)| channel.exists());
+        existing.map(|(name, channel)| (channel.id, name.clone())).collect()
+    }
+
     /// Describes a channel, if it exists. Opens its log only if that was not closed cleanly.
     pub(super) fn info(&self, channel: &Channel, slot: &mut Slot) -> Result<Option<LogInfo>, StoreError> {
         if slot.is_deleted || slot.must_delete || !channel.exists() {
             return Ok(None);
         }
+        self.read_info(slot);
         if let Some(info) = slot.closed_info() {
             return Ok(Some(info.clone()));
         }
@@ -64,22 +79,22 @@ impl Store {
         {
             return Ok(Some(log.info()));
         }
-        if slot.log.is_none()
+        self.open_slot(channel, slot, None).map(|log| Some(log.info()))
+    }
+
+    /// Describes a log from its files, if it was closed cleanly and nothing is known of it yet.
+    fn read_info(&self, slot: &mut Slot) {
+        if slot.is_unread()
             && let Some(closed) = self.close_note(slot.meta.id)
         {
             let dir = directory::path(slot.meta.id);
             match crate::log::info_without_opening(&*self.0.env.disk, &dir, &slot.meta, closed) {
-                Ok(Some(info)) => {
-                    slot.listed = Some(Box::new(info.clone()));
-                    return Ok(Some(info));
-                }
-                Ok(None) => {}
+                Ok(info) => slot.listed = info.map(Box::new),
                 Err(error) => {
                     tracing::debug!(channel = %slot.meta.name, %error, "opening a log to describe it")
                 }
             }
         }
-        self.open_slot(channel, slot, None).map(|log| Some(log.info()))
     }
 
     /// Counters of what the logs did since the store was opened, and of the space they take. Opens no log. Asks the disk for the

@@ -18,6 +18,7 @@
 //! | `expiry`, `lifetime` | deletes channels whose time is over |
 //! | `ends`, `changes` | reports the channels whose ends have moved |
 //! | `list`, `watch` | lists channels; waits for new ones |
+//! | `parallel` | reads the files of many channels at a time |
 //! | `settings` | a channel's settings, read beside a store |
 //! | `ahead` | channels whose times are ahead of the clock, read beside a store |
 
@@ -52,6 +53,7 @@ mod expiry;
 pub(crate) mod identity;
 mod lifetime;
 mod list;
+mod parallel;
 mod partitions;
 pub(crate) mod settings;
 pub(crate) mod shared_sync;
@@ -168,7 +170,7 @@ impl Store {
         let now = options.clock.now();
         let opened = Reading::after(now, &*options.clock);
         let state_meta = directory::state_meta(&*disk, &mut identities, now)?;
-        let mut metas = directory::channels(&*disk)?;
+        let mut metas = directory::channels(&*disk, options.commit)?;
         partitions::restore_counts(&*disk, &mut metas)?;
         if let Commit::Threads(threads) = options.commit {
             let started = committer.start(threads.get()).inspect_err(|_| committer.stop());

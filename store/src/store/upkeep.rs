@@ -96,7 +96,11 @@ impl Store {
         let idle_after = self.0.env.options.idle_after;
         let retry = Some(idle_after.saturating_mul(RETRY_FACTOR));
         match &slot.log {
-            Some(log) if std::mem::take(&mut slot.was_used) || log.0.is_cached() => return Some(idle_after),
+            Some(_) if std::mem::take(&mut slot.was_used) => return Some(idle_after),
+            // One without a handle does not wait for a sweep: a burst of new channels would keep twice as many logs open.
+            Some(log) if log.0.is_cached() && (is_shared(log) || log.0.unwritten_for() < idle_after / 2) => {
+                return Some(idle_after);
+            }
             Some(_) => {}
             None if slot.meta.options.retention.max_age.is_none() => return None,
             None => {
@@ -108,7 +112,7 @@ impl Store {
         }
         let log = slot.log.as_ref()?;
         // Handles come from the slot. If there is none now, nobody can append after the checkpoint.
-        let is_shared = Arc::strong_count(&log.0) > 1;
+        let is_shared = is_shared(log);
         if !self.checkpoint(log, now) || is_shared {
             return retry;
         }
@@ -126,4 +130,8 @@ impl Store {
                 || self.0.state.put_hint(&close_note_key(log.id()), &note.encode()).is_ok()
         })
     }
+}
+
+fn is_shared(log: &Log) -> bool {
+    Arc::strong_count(&log.0) > 1
 }

@@ -70,8 +70,11 @@ impl<Rt: Runtime> Node<Rt> {
         let list = move || {
             let store = node.served_store().ok_or_else(no_directory)?;
             let mut notes = store.state().notes_of(producer);
-            let channels = if notes.is_empty() { Vec::new() } else { store.list(None, "", usize::MAX) };
-            Ok(channels.into_iter().filter_map(|info| Some((info.name, notes.remove(&info.id)?))).collect())
+            Ok(store
+                .names()
+                .into_iter()
+                .filter_map(|(log, name)| Some((name, notes.remove(&log)?)))
+                .collect())
         };
         Rt::try_run(async move { Rt::spawn_blocking(list).await? })
     }
