@@ -157,22 +157,31 @@ fn create_bare(root: &Path, number: usize) -> std::io::Result<()> {
     write(segment, RECORD).map(drop)
 }
 
-fn compare(own: &str, release: &str, counts: &[&str]) -> Outcome<()> {
-    // Nothing is removed before the end, since a file system is slow to reuse inodes.
-    let (root, began) = (tempfile::tempdir()?, Instant::now());
-    let root = root.path();
+/// Returns the rate at which threads do `work` for each number.
+fn bare_rate(work: impl Fn(usize) -> std::io::Result<()> + Sync) -> Outcome<f64> {
+    let began = Instant::now();
+    let share = |first| (first..RELEASE_COUNT).step_by(AT_A_TIME).try_for_each(&work);
     std::thread::scope(|scope| {
-        let create = |first| {
-            (first..RELEASE_COUNT).step_by(AT_A_TIME).try_for_each(|number| create_bare(root, number))
-        };
-        let threads: Vec<_> = (0..AT_A_TIME).map(|first| scope.spawn(move || create(first))).collect();
+        let threads: Vec<_> = (0..AT_A_TIME).map(|first| scope.spawn(move || share(first))).collect();
         threads
             .into_iter()
             .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })?;
-    println!("bare file operations: {:.0}/s", RELEASE_COUNT as f64 / began.elapsed().as_secs_f64());
+    Ok(RELEASE_COUNT as f64 / began.elapsed().as_secs_f64())
+}
+
+fn compare(own: &str, release: &str, counts: &[&str]) -> Outcome<()> {
+    // Directories are removed as late as possible, since a file system is slow to reuse inodes.
+    let root = tempfile::tempdir()?;
+    let root = root.path();
+    println!("bare file operations: {:.0}/s", bare_rate(|number| create_bare(root, number))?);
     measure(release, RELEASE_COUNT, root, true)?;
-    counts.iter().try_for_each(|count| measure(own, count.parse()?, root, false))
+    counts.iter().try_for_each(|count| measure(own, count.parse()?, root, false))?;
+    println!(
+        "bare removals: {:.0}/s",
+        bare_rate(|number| fs::remove_dir_all(root.join(number.to_string())))?
+    );
+    Ok(())
 }
 
 #[tokio::main]

@@ -8,7 +8,7 @@ use netchan::{Settings, Timestamp};
 use netchan_formats::time::{self, When};
 
 use super::options::{Home, Keeping, Limits};
-use super::units::{Limit, age_limit};
+use super::units::{Limit, age_limit, limit};
 
 const CREATE_HELP: &str = "\
 Examples:
@@ -98,11 +98,10 @@ impl Expiry {
 }
 
 fn date_limit(text: &str) -> Result<Limit<Timestamp>, String> {
-    match (text != "none").then(|| time::parse(text)).transpose()? {
-        Some(When::Ago(_)) => Err("give a date, or use --expire-idle for a duration".into()),
-        Some(When::At(time)) => Ok(Limit(Some(time))),
-        None => Ok(Limit(None)),
-    }
+    limit(text, |text| match time::parse(text)? {
+        When::Ago(_) => Err("give a date, or use --expire-idle for a duration".into()),
+        When::At(time) => Ok(time),
+    })
 }
 
 /// Defaults of new channels do not change one that exists.

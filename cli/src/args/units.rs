@@ -41,7 +41,10 @@ pub(super) fn duration_or_zero(text: &str) -> Result<Duration, String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limit<T>(pub(crate) Option<T>);
 
-fn limit<T>(text: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<Limit<T>, String> {
+pub(super) fn limit<T>(
+    text: &str,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Result<Limit<T>, String> {
     if text == "none" { Ok(Limit(None)) } else { parse(text).map(|value| Limit(Some(value))) }
 }
 

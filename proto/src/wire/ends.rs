@@ -18,7 +18,7 @@ pub struct ChannelEnd {
     pub epoch: Epoch,
     /// The offset after its last record. `None` asks receivers to open the channel.
     pub next: Option<Offset>,
-    /// Whether the channel is sealed.
+    /// True if the channel is sealed.
     pub sealed: bool,
 }
 
@@ -60,7 +60,7 @@ impl ChannelEnd {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ends {
-    /// Whether this frame completes the channels that existed before the WATCH_ENDS.
+    /// True if this frame completes the channels that existed before the WATCH_ENDS.
     pub complete: bool,
     /// At most 128 channels. Further ones are not sent.
     pub channels: Vec<ChannelEnd>,

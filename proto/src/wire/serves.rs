@@ -23,7 +23,7 @@ pub struct Serves {
 }
 
 impl Serves {
-    /// What a node of this build serves: every type in the table of frames that opens a stream, except for
+    /// A node of this build serves every type in the table of frames that opens a stream, except for
     /// [WATCH_ENDS](crate::conn::Connection::serving_ends).
     #[must_use]
     pub fn of_this_build() -> Serves {
