@@ -85,7 +85,7 @@ async fn one_record(node: &Node, address: &str, count: usize) -> Outcome<Duratio
 /// Gives all channels the same date, and returns the time from then until the last is gone.
 #[cfg(not(released))]
 async fn expire(node: &Node, count: usize) -> Outcome<Duration> {
-    let date = std::time::SystemTime::now() + Duration::from_millis(2000 + count as u64 / 2);
+    let date = std::time::SystemTime::now() + Duration::from_millis(2000 + count as u64);
     each(node, count, move |node, number| async move {
         node.change(format!("chat/{number}"), netchan::Settings::default().expire_at(Some(date.into())))
             .await?;
