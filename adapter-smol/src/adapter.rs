@@ -128,6 +128,10 @@ impl Runtime for Smol {
         stream.poll_flush(cx)
     }
 
+    fn set_keepalive(stream: &Stream, keepalive: Keepalive) {
+        stream.set_keepalive(keepalive);
+    }
+
     fn poll_close(stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         stream.poll_close(cx)
     }

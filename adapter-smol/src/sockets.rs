@@ -57,6 +57,12 @@ impl Stream {
         Stream { transport: Transport::Tcp(keepalive.set_on(socket)), read_size: ReadSize::default() }
     }
 
+    pub(crate) fn set_keepalive(&self, keepalive: Keepalive) {
+        if let Transport::Tcp(socket) = &self.transport {
+            let _ = keepalive.set_on(socket);
+        }
+    }
+
     pub(crate) fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.read_size.poll_read(into, |buffer| self.transport.bytes().poll_read(cx, buffer))
     }

@@ -115,6 +115,10 @@ impl Runtime for Std {
         stream.poll_write(from)
     }
 
+    fn set_keepalive(stream: &Stream, keepalive: Keepalive) {
+        let _ = keepalive.set_on(&*stream.socket);
+    }
+
     fn poll_close(stream: &mut Stream, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(stream.close())
     }

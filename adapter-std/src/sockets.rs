@@ -22,7 +22,7 @@ const COPY_BYTES: usize = 64 << 10;
 /// A non-blocking socket.
 #[derive(Debug)]
 pub struct Stream {
-    socket: Arc<Socket>,
+    pub(crate) socket: Arc<Socket>,
     read_size: ReadSize,
     /// The last read emptied the socket, or the last write filled it: the next call waits without trying.
     is_drained: bool,

@@ -1,6 +1,7 @@
 //! Implements the node's `Runtime` with tokio.
 
 use std::future::Future;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::net::SocketAddr;
 use std::panic::catch_unwind;
@@ -71,6 +72,10 @@ impl Runtime for Tokio {
         Spawned(tokio::spawn(task))
     }
 
+    fn executor_id() -> u64 {
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(Handle::try_current().ok().map(|it| it.id()))
+    }
+
     fn spawn_blocking<T: Send + 'static>(
         work: impl FnOnce() -> T + Send + 'static,
     ) -> BoxFuture<Result<T, Error>> {
@@ -137,6 +142,10 @@ impl Runtime for Tokio {
 
     fn poll_flush(stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(stream).poll_flush(cx)
+    }
+
+    fn set_keepalive(stream: &Stream, keepalive: Keepalive) {
+        let _ = (**stream).as_tcp().map(|socket| keepalive.set_on(socket));
     }
 
     fn poll_close(stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

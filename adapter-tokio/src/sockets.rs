@@ -1,5 +1,6 @@
 //! TCP and Unix sockets.
 
+use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
 
@@ -9,9 +10,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 /// A byte stream: any type that implements `AsyncRead` and `AsyncWrite`.
-pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
+    #[doc(hidden)]
+    fn as_tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {
+    fn as_tcp(&self) -> Option<&TcpStream> {
+        (self as &dyn Any).downcast_ref()
+    }
+}
 
 /// A boxed [`ByteStream`].
 pub(crate) type Stream = Box<dyn ByteStream>;

@@ -61,11 +61,17 @@ impl Progress {
 
     /// Counts the record that the source has `at` this position. Returns its sequence number and a note, if that must be stored before it.
     pub fn advance(&mut self, at: Position) -> Option<(u64, Note)> {
-        let (follows, sequence) = (self.position() == Some(at), self.sequence);
-        self.sequence = sequence.saturating_add(1);
-        if follows {
+        let note = self.skip_to(at);
+        self.sequence = self.sequence.saturating_add(1);
+        note
+    }
+
+    /// The next record is `at` this position or later. Returns a note like [`advance`](Self::advance).
+    pub fn skip_to(&mut self, at: Position) -> Option<(u64, Note)> {
+        if self.position() == Some(at) {
             return None;
         }
+        let sequence = self.sequence;
         self.checkpoint = Some(Checkpoint { sequence, offset: at.offset, epoch: at.epoch });
         let note = Note::new(format!("copy1 {sequence} {} {}", at.offset.0, at.epoch.0));
         Some((sequence, note.expect("three numbers fit in a note")))

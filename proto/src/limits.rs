@@ -128,6 +128,10 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub const IDLE_TIME: Duration = Duration::from_secs(1);
 /// Time without traffic after which a PING is sent.
 pub const PING_INTERVAL: Duration = Duration::from_secs(15);
+/// The longest such time that a peer can ask for.
+pub const MAX_HEARTBEAT: Duration = Duration::from_secs(3600);
+/// Time between two PONGs to a peer whose frame arrives slowly.
+pub const SIGN_OF_LIFE: Duration = Duration::from_secs(2);
 /// Time without an answer to a PING after which a receiver or publisher closes its connection to a node.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time without an answer to a PING after which a node closes a connection. It is longer than
@@ -233,6 +237,12 @@ pub const MIN_CALL_MEMORY: usize = 256 << 10;
 pub const MAX_WORKER_LOGS: usize = 4096;
 /// Logs of a worker on one connection. Each may need two of [`MAX_STREAMS`].
 pub const MAX_LINK_LOGS: usize = 120;
+/// Senders on one connection. Each may need two of [`MAX_STREAMS`].
+pub const MAX_LINK_SENDERS: usize = 120;
+/// Unacknowledged bytes of each of them. A node stops reading a connection that has it hold much more.
+pub const LINK_WINDOW: usize = 256 << 10;
+/// Bytes of the records in a published batch that is compressed.
+pub const MAX_COMPRESSED: usize = 1 << 20;
 /// Time that a worker of many logs waits for a job of the log whose turn it is.
 pub const TURN_TIME: Duration = Duration::from_millis(500);
 /// Time that a worker of many logs by key gives the other workers to reach a log, before it takes jobs of it.

@@ -141,6 +141,7 @@ pub struct Network {
     made: u64,
     /// The bytes a second of each line that is limited, in each direction.
     bandwidths: BTreeMap<usize, u64>,
+    uploaded: BTreeMap<usize, u64>,
     is_untapped: bool,
 }
 
@@ -161,6 +162,11 @@ impl Network {
     pub fn set_bandwidth(&mut self, line: usize, rate: Option<u64>) {
         self.bandwidths.remove(&line);
         self.bandwidths.extend(rate.map(|rate| (line, rate)));
+    }
+
+    /// The bytes that listeners have read from a line.
+    pub fn uploaded(&self, line: usize) -> u64 {
+        self.uploaded.get(&line).copied().unwrap_or(0)
     }
 
     /// The connections of a line.
@@ -288,7 +294,7 @@ impl Network {
         wakes: &mut Vec<Wake>,
     ) -> Read {
         let Some(link) = self.links.get_mut(&socket.link) else { return Read::Ended(Ending::Reset) };
-        let LinkConditions { latency, capacity, is_choppy, .. } = link.conditions;
+        let LinkConditions { latency, capacity, is_choppy, line } = link.conditions;
         let pipe = &mut link.pipes[index(socket.side.other())];
         let spare = into.capacity() - into.len();
         let mut room = if is_choppy && rng.percent(50) { spare.min(rng.index(700) + 1) } else { spare };
@@ -306,6 +312,9 @@ impl Network {
             }
         }
         pipe.held -= count;
+        if let Some(line) = line.filter(|_| socket.side == Side::Listener) {
+            *self.uploaded.entry(line).or_default() += count as u64;
+        }
         if count > 0 {
             if pipe.writer_waits && pipe.held < capacity {
                 pipe.writer_waits = false;

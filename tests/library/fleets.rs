@@ -31,6 +31,7 @@ async fn a_push_keeps_codecs_outlasts_failed_and_deleted_channels_and_ends_with_
     let push =
         device.push("*", format!("{}/one/", address(&hub))).on_error(move |error| drop(report.send(error)));
     let pushing = tokio::spawn(push.run());
+    assert_eq!(reported.recv().await.unwrap().kind(), ErrorKind::Exists);
     assert_eq!(reported.recv().await.unwrap().kind(), ErrorKind::Sealed);
 
     device.sender("numbers").typed::<u32>().open().await.unwrap().send(&7).await.unwrap();
@@ -98,4 +99,16 @@ async fn a_receiver_of_all_forgets_a_node_that_has_retired_and_reports_one_that_
     while !matches!(all.next_event().await, Some(Event::HolderRetired { holder, .. }) if holder.node() == retiring.id())
     {
     }
+}
+
+#[test]
+fn a_sender_outlasts_the_runtime_of_another_one_to_the_same_node() {
+    let (dir, runtime) = (tempfile::tempdir().unwrap(), || tokio::runtime::Runtime::new().unwrap());
+    let (lasting, passing) = (runtime(), runtime());
+    let hub = lasting.block_on(Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start()).unwrap();
+    let node = lasting.block_on(Node::builder().start()).unwrap();
+    let open = || node.sender(format!("{}/log", hub.local_addr().unwrap())).open();
+    let (_first, second) = (passing.block_on(open()).unwrap(), lasting.block_on(open()).unwrap());
+    drop(passing);
+    lasting.block_on(second.append(["still here"])).unwrap();
 }

@@ -36,6 +36,7 @@ Examples:
   netchan copy build7:4747/app app-of-build7        # from another machine to this one
   netchan copy app build7:4747/app-copy --follow    # until app is sealed
   netchan copy 'logs/**' build7:4747/hosts/web1/ --follow --append
+  netchan copy 'logs/**' build7:4747/web1/ --cursor hub --heartbeat 5m --compress-uploads
   netchan copy app all-apps --all --join build7:4747 --cursor archive
   netchan copy app @prod/app-copy --keep-age 30d
   netchan copy logs/web app --append                # after the records that app has
@@ -63,8 +64,8 @@ pub(crate) struct Copy {
     /// Copy FROM, which may be a pattern, from all nodes of the cluster. See docs/cluster.md
     #[arg(long, conflicts_with = "seal")]
     pub(crate) all: bool,
-    /// With --all: show in this cursor how far the copy is, for `netchan retire`
-    #[arg(long, value_name = "CURSOR", value_parser = super::recv::cursor, requires = "all", conflicts_with = "seal", hide_short_help = true)]
+    /// With --all or a prefix: show in this cursor how far the copy is, for retention and `netchan retire`
+    #[arg(long, value_name = "CURSOR", value_parser = super::recv::cursor, conflicts_with = "seal", hide_short_help = true)]
     pub(crate) cursor: Option<netchan::CursorName>,
     /// Seal TO when all of FROM is copied; fail if FROM is not sealed
     #[arg(long)]

@@ -295,7 +295,6 @@ mod tests {
             "netchan retire",
             "netchan retire x",
             "netchan retire x --cursor a --gone b",
-            "netchan copy x y --cursor a",
             "netchan recv x --commit-every 1s",
             "netchan recv x --cursor a/b",
             "netchan cursor",
@@ -330,7 +329,7 @@ mod tests {
             Some(
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
             ) => "1s",
-            Some("peer-timeout") => "9s",
+            Some("heartbeat" | "peer-timeout") => "20s",
             Some("max-peer-memory") => "1M",
             _ => "1",
         };

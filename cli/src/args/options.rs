@@ -11,7 +11,7 @@ use netchan_proto::limits::MAX_MEMBER_NAME;
 use super::grant::{Grant, grant};
 use super::peer_limits::PeerLimits;
 use super::tls::Tls;
-use super::units::{Limit, age_limit, count_limit, peer_timeout, size_limit};
+use super::units::{Limit, age_limit, count_limit, heartbeat, peer_timeout, size_limit};
 
 /// Heading of the options that all commands with channels have.
 pub(super) const COMMON: &str = "Common options";
@@ -53,6 +53,12 @@ pub(crate) struct Home {
     /// Close a connection when its peer has not responded for this long: 6s to 1h, by default 30s
     #[arg(long, value_name = "TIME", env = "NETCHAN_PEER_TIMEOUT", value_parser = peer_timeout, hide_short_help = true)]
     pub(crate) peer_timeout: Option<Duration>,
+    /// Time between signs of life on idle connections to other nodes: 15s (the default) to 1h. See docs/links.md
+    #[arg(long, value_name = "TIME", env = "NETCHAN_HEARTBEAT", value_parser = heartbeat, hide_short_help = true)]
+    pub(crate) heartbeat: Option<Duration>,
+    /// Compress the records that are sent to other nodes, on their way
+    #[arg(long, env = "NETCHAN_COMPRESS_UPLOADS", hide_short_help = true)]
+    pub(crate) compress_uploads: bool,
     #[command(flatten)]
     pub(crate) tls: Tls,
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use netchan::CursorName;
 
 use super::options::{Cluster, Home};
 use super::recv::cursor;
@@ -25,8 +24,10 @@ pub(crate) struct Retire {
     #[arg(value_name = "PATTERN", required_unless_present = "gone", requires = "cursors")]
     pub(crate) pattern: Option<String>,
     /// The --cursor of a collector, or the --group of workers; can be repeated
-    #[arg(long = "cursor", value_name = "CURSOR", value_parser = cursor)]
-    pub(crate) cursors: Vec<CursorName>,
+    ///
+    /// For one that reads only some of the channels, write CURSOR=PATTERN.
+    #[arg(long = "cursor", value_name = "CURSOR", value_parser = collector)]
+    pub(crate) cursors: Vec<String>,
     /// Give up after this time, with exit code 1
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero, default_value = "25s")]
     pub(crate) wait: Duration,
@@ -37,6 +38,10 @@ pub(crate) struct Retire {
     pub(crate) cluster: Cluster,
     #[command(flatten)]
     pub(crate) home: Home,
+}
+
+fn collector(text: &str) -> Result<String, String> {
+    cursor(text.split_once('=').map_or(text, |(name, _)| name)).map(|_| text.to_owned())
 }
 
 const JOIN: &str = "A permanent node that tells the collectors; can be repeated [default: those that this machine has joined]";

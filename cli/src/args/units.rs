@@ -23,6 +23,11 @@ pub(super) fn lease(text: &str) -> Result<Duration, String> {
     }
 }
 
+pub(super) fn heartbeat(text: &str) -> Result<Duration, String> {
+    let time = duration(text)?;
+    if (15..=3600).contains(&time.as_secs()) { Ok(time) } else { Err("must be from 15s to 1h".into()) }
+}
+
 /// The time until a vanished peer is noticed, within what TCP keepalive can do.
 pub(super) fn peer_timeout(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;

@@ -42,6 +42,11 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
     if args.to.ends_with('/') {
         return push::run(args, status).await;
     }
+    if args.cursor.is_some() && !args.all {
+        let text = "--cursor needs --all, or a TO that ends with /\n";
+        clap::Error::raw(clap::error::ErrorKind::MissingRequiredArgument, text).print()?;
+        return Ok(Exit::Usage);
+    }
     if let Some(pattern) = [&args.from, &args.to]
         .into_iter()
         .skip(usize::from(args.all))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{CursorName, ErrorKind, Holder, Node, NodeId};
+use netchan::{ErrorKind, Holder, Node, NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::args;
@@ -52,8 +52,7 @@ async fn drain(node: &Node, pattern: &str, args: &args::Retire, status: Status) 
         }
         sleep(PAUSE).await;
     }
-    let cursors = args.cursors.iter().map(CursorName::as_str);
-    match node.retire(pattern, cursors, args.wait.saturating_sub(began.elapsed())).await {
+    match node.retire(pattern, &args.cursors, args.wait.saturating_sub(began.elapsed())).await {
         Err(error) if error.kind() == ErrorKind::TimedOut && node.is_holder() => {
             bail!("{error}. No `netchan serve` runs here, so no collector can read it")
         }

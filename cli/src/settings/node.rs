@@ -41,6 +41,13 @@ impl Home {
         if let Some(authorities) = tls_ca {
             builder = builder.tls_authorities(authorities);
         }
+        if let Some(time) = self.heartbeat {
+            builder = builder.heartbeat(time);
+        }
+        if self.compress_uploads {
+            // A build without it takes LZ4.
+            builder = builder.upload_compression(netchan::Compression::Zstd);
+        }
         if let Some(time) = self.peer_timeout {
             builder = builder.peer_timeout(time);
         }

@@ -94,3 +94,17 @@ fn copies_on_the_same_node_are_not_copied_again() {
         ["app", "backup/app"]
     );
 }
+
+#[test]
+fn a_compressed_push_with_a_cursor_lets_its_device_retire() {
+    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
+    let (_hub, line) = (start_hub(&dir, &address), "again ".repeat(1000));
+    send(&dir, "app", &line);
+    dir.run("retire app --cursor hub --wait 0s").code(1);
+    let options = "--append --token device --tls always --cursor hub --heartbeat 5m --compress-uploads";
+    dir.run(&format!("copy app {address}/web1/app {options}")).code(2);
+    dir.run(&format!("copy app {address}/web1/ {options}")).success();
+    dir.run("retire app --cursor hub --wait 0s").success();
+    assert_eq!(at_hub(&dir, "app --no-follow"), [line]);
+    assert!(dir.run("ls --heartbeat 2h").code(2).stderr.contains("from 15s to 1h"));
+}

@@ -248,6 +248,21 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Sets the time between two signs of life on this node's idle connections to others, which saves traffic on a metered link: from 15 s
+    /// (the default) to an hour. Both sides notice a dead connection that much later, unless this node has something to send. An older node
+    /// keeps to 15 s.
+    pub fn heartbeat(mut self, time: Duration) -> NodeBuilder<Rt> {
+        self.settings.heartbeat = Some(time);
+        self
+    }
+
+    /// Compresses the records of this node's senders and pushes on their way to other nodes. Their channels store them as before.
+    /// If either side lacks the codec, LZ4 is used. An older node gets them uncompressed. Default: no compression.
+    pub fn upload_compression(mut self, compression: netchan_proto::Compression) -> NodeBuilder<Rt> {
+        self.settings.upload_compression = compression;
+        self
+    }
+
     /// Joins the cluster of these nodes, each `HOST:PORT`: the nodes then know each other, and a receiver finds a channel by
     /// its name alone, wherever it is. Any member will do, and they are tried for ever, so all nodes can have the same list;
     /// the first node needs no other, and joins with an empty one. All members need the same [`token`](Self::token).

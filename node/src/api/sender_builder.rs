@@ -13,7 +13,7 @@ use crate::api::handles::Handles;
 use crate::api::sender::{Callers, Sender};
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
-use crate::client::publisher::{Publisher, PublisherCore, PublisherOptions};
+use crate::client::publisher::{MemoryBudget, Publisher, PublisherOptions, PublisherStream};
 use crate::client::receiver::Wanted;
 use crate::core::node::agree;
 use crate::driver::route::{Destination, Route, SharedConnector, Wish};
@@ -66,6 +66,8 @@ pub struct SenderBuilder<Rt: Runtime> {
     resends_written: bool,
     content: Option<Wanted>,
     give_up: Option<GiveUp>,
+    /// The memory of the push that it belongs to.
+    push: Option<MemoryBudget>,
 }
 
 impl<Rt: Runtime> SenderBuilder<Rt> {
@@ -83,6 +85,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             resends_written: false,
             content: None,
             give_up: None,
+            push: None,
         }
     }
 
@@ -215,7 +218,12 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             resends_written: self.resends_written,
             content: self.content.clone(),
             give_up: self.give_up,
+            push: self.push.clone(),
         }
+    }
+
+    pub(crate) fn in_push(self, memory: MemoryBudget) -> SenderBuilder<Rt> {
+        SenderBuilder { push: Some(memory), ..self }
     }
 
     pub(crate) fn sending(self, content: Wanted) -> SenderBuilder<Rt> {
@@ -310,11 +318,18 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             content: self.content.filter(|wanted| !wanted.trust).map(|wanted| wanted.content),
             ..PublisherOptions::new(name, producer)
         };
-        let (mut core, publisher) = PublisherCore::new(&node, publishing);
-        if self.resends_written {
-            core.resend_written();
+        let (mut stream, publisher) = PublisherStream::new(&node, publishing);
+        (stream.chosen, stream.is_metered) = (route.chosen.clone(), self.push.is_some());
+        if let Some(memory) = self.push {
+            stream.queue.share(memory);
         }
-        self.runtime.publish(core.keeping_to(route.chosen.clone()), connector);
+        if self.resends_written {
+            stream.publication.resend_written();
+        }
+        if !route.is_here() {
+            stream.publication.compress(self.runtime.settings.upload_compression);
+        }
+        self.runtime.publish(stream, connector, route.address());
         publisher
     }
 }

@@ -5,7 +5,7 @@ use netchan_proto::subscription::SubscriptionError;
 use netchan_proto::{ChannelName, ErrorCode};
 
 use crate::core::node::content_error;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::machine::connection_error;
 
 pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
@@ -24,5 +24,6 @@ pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
         ClientError::NoAppends => ErrorKind::Unsupported,
         _ => ErrorKind::Protocol,
     };
-    Error::new(kind, error.to_string()).of(name)
+    let cause = matches!(error, ClientError::RecordsLost { .. }).then_some(ErrorCause::RecordsLost);
+    Error::new(kind, error.to_string()).of(name).with_cause(cause)
 }

@@ -58,6 +58,10 @@ impl Reconnect {
         }
     }
 
+    pub(crate) fn node(&self) -> &NodeCore {
+        &self.node
+    }
+
     /// Sets when to stop trying. Default: never.
     pub(crate) fn giving_up(mut self, give_up: Option<GiveUp>) -> Reconnect {
         if let Some(GiveUp { after, since }) = give_up {
@@ -91,6 +95,11 @@ impl Reconnect {
             Ok(Frame::Ready(peer)) => {
                 self.last_peer = Some(peer.node);
                 self.token.on_accepted();
+                if let (Some(silence), Some(connection)) = (self.node.heartbeat(), self.inner.connection())
+                    && !connection.is_trusted()
+                {
+                    connection.set_heartbeat(silence);
+                }
             }
             Err(ConnectionError::Theirs { code: ErrorCode::AUTH_FAILED, .. })
                 if self.side == Side::Dialler && self.token.renew(self.node.tokens()) =>
@@ -150,14 +159,17 @@ impl Reconnect {
 
     /// The error after [`Passed::GivenUp`]. `about` is the channel.
     pub(crate) fn given_up(&self, about: impl Subject) -> Error {
-        let after = self.give_up_after;
-        match &self.last_loss {
-            Some(why) => {
-                let text = format!("{why}; gave up after {after:?} without a connection");
-                Error::new(ErrorKind::Unreachable, text).with_facts_of(why).caused_by(Arc::new(why.clone()))
-            }
-            None => Error::new(ErrorKind::Unreachable, format!("no connection within {after:?}")).of(about),
+        given_up(self.give_up_after, self.last_loss.as_ref(), about)
+    }
+}
+
+pub(super) fn given_up(after: Duration, last_loss: Option<&Error>, about: impl Subject) -> Error {
+    match last_loss {
+        Some(why) => {
+            let text = format!("{why}; gave up after {after:?} without a connection");
+            Error::new(ErrorKind::Unreachable, text).with_facts_of(why).caused_by(Arc::new(why.clone()))
         }
+        None => Error::new(ErrorKind::Unreachable, format!("no connection within {after:?}")).of(about),
     }
 }
 

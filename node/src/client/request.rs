@@ -139,12 +139,8 @@ impl PendingRequest {
         }
     }
 
-    /// The node, and the channel if the request is about one.
     fn about(&self) -> String {
-        match self.request.channel() {
-            Some(name) => format!("{}: {name}", self.node),
-            None => self.node.clone(),
-        }
+        about(&self.request, &self.node)
     }
 
     fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
@@ -162,6 +158,11 @@ impl PendingRequest {
             self.finish(Err(told));
         }
     }
+}
+
+/// The node, and the channel if the request is about one.
+pub(crate) fn about(request: &Request, node: impl std::fmt::Display) -> String {
+    request.channel().map_or_else(|| node.to_string(), |name| format!("{node}: {name}"))
 }
 
 /// The channels that `names` selects from the pages of a LIST. The node has selected them by prefix only, so that any node can

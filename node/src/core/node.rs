@@ -63,6 +63,8 @@ struct Inner {
     spare_port: Arc<SparePort>,
     /// How soon its clients notice that another node is silent.
     peer_timeout: Duration,
+    /// The silence that its clients ask for between two PINGs.
+    heartbeat: Option<Duration>,
     standby: Standby,
     replica: OnceLock<(BucketMode, Arc<Replica>)>,
 }
@@ -111,6 +113,7 @@ impl NodeCore {
             Arc::new(CurrentTokens::new(tokens)),
             Arc::default(),
             PING_INTERVAL + PEER_TIMEOUT,
+            None,
             Standby::default(),
         )
     }
@@ -121,6 +124,7 @@ impl NodeCore {
         tokens: Arc<CurrentTokens>,
         spare_port: Arc<SparePort>,
         peer_timeout: Duration,
+        heartbeat: Option<Duration>,
         standby: Standby,
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
@@ -141,6 +145,7 @@ impl NodeCore {
             spare_port,
             tokens,
             peer_timeout,
+            heartbeat,
             standby,
             replica: OnceLock::new(),
             config,
@@ -281,6 +286,10 @@ impl NodeCore {
     /// The node that waits for this node's data directory.
     pub(crate) fn standby(&self) -> &Standby {
         &self.0.standby
+    }
+
+    pub(crate) fn heartbeat(&self) -> Option<Duration> {
+        self.0.heartbeat
     }
 
     /// How long a client waits for the answer to a PING. With the silence before the PING, that is the node's peer timeout.

@@ -201,7 +201,11 @@ pub(crate) async fn drive<M: ConnectingMachine, Rt: Runtime, T>(
     mut found: impl FnMut(&mut M) -> Option<T>,
 ) -> T {
     let mut driver = ClientDriver::new(machine, runtime, connector);
-    poll_fn(|cx| driver.poll_until(cx, &mut found)).await
+    poll_fn(|cx| {
+        driver.now = driver.connection.timer.now();
+        driver.poll_until(cx, &mut found)
+    })
+    .await
 }
 
 impl<M, Rt: Runtime> fmt::Debug for ClientDriver<M, Rt> {

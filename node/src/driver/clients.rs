@@ -8,7 +8,7 @@ use netchan_proto::LogInfo;
 use netchan_proto::wire::{List, NamePrefix, Reply, Request};
 
 use crate::client::jobs::{Closing, JobClient, Role};
-use crate::client::request::{MAX_READERS, PendingRequest, listed_channels};
+use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::Error;
@@ -33,6 +33,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         {
             return Ok(vec![reply]);
         }
+        if let Some(remote) = &remote
+            && let Some(replies) = self.request_over_link(&request, remote).await
+        {
+            return replies.map_err(|error| error.with_channel(request.channel()));
+        }
         // The owner of the data directory may be changing.
         let waits = remote.is_none() && !self.settings.guest;
         let patience = if waits { OWNER_TIMEOUT } else { Duration::ZERO };
@@ -40,6 +45,25 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let connector = self.target_connector(remote)?;
         let request = PendingRequest::new(&self.node(), request, to).wait_until(self.now().plus(patience));
         drive(self, request, connector, PendingRequest::take_replies).await
+    }
+
+    /// Uses the connection of this node's senders to `remote`. `None` if there is none that can take the request.
+    async fn request_over_link(
+        &self,
+        request: &Request,
+        remote: &Remote,
+    ) -> Option<Result<Vec<Reply>, Error>> {
+        let pool = self.pool(remote)?;
+        let (mut next, mut pages, mut items) = (Some(request.clone()), Vec::new(), 0);
+        while let Some(request) = next {
+            let page = match pool.request(request.clone(), about(&request, remote), self.now()).await? {
+                Ok(page) => page,
+                Err(error) => return Some(Err(error)),
+            };
+            next = next_page(&request, &page, &mut items);
+            pages.push(page);
+        }
+        Some(Ok(pages))
     }
 
     /// Sends a request to `remote`. Returns the replies, and the address at which it was reached: its name may stand for others

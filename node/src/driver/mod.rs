@@ -16,6 +16,7 @@ mod direct_send;
 pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
 mod lan;
+mod links;
 mod member_list;
 pub(crate) mod node_runtime;
 mod notices;
@@ -23,7 +24,7 @@ pub(crate) mod pattern_driver;
 pub(crate) mod pool_driver;
 pub(crate) mod read_size;
 mod relay;
-mod retire;
+pub(crate) mod retire;
 pub(crate) mod route;
 pub(crate) mod runtime;
 mod spare_buffers;

@@ -20,7 +20,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
-use netchan_proto::{Instant, Side};
+use netchan_proto::{Compression, Instant, Side};
 use netchan_store::bucket::BucketOptions;
 use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
 
@@ -33,6 +33,7 @@ use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
+use crate::driver::links::Pools;
 use crate::driver::member_list::Named;
 use crate::driver::spare_buffers::SpareBuffers;
 use crate::driver::stream_driver::StreamDriver;
@@ -67,6 +68,8 @@ pub(crate) struct Settings {
     pub(crate) bucket: Option<BucketOptions>,
     /// For TCP connections, in both directions.
     pub(crate) keepalive: Keepalive,
+    pub(crate) heartbeat: Option<Duration>,
+    pub(crate) upload_compression: Compression,
     pub(crate) joining: Joining,
     pub(crate) tls: TlsSettings,
     /// The tokens at the start.
@@ -161,6 +164,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     neighbours: Mutex<Vec<SocketAddr>>,
     pub(super) look_ups: Arc<LookUps<Rt::TaskHandle>>,
     pub(super) named: Mutex<Named>,
+    pub(super) pools: Pools,
     looks_around: AtomicBool,
     /// A warning that no member can be reached was given.
     has_warned: AtomicBool,
@@ -203,6 +207,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
                 settings.keepalive.total(),
+                settings.heartbeat,
                 Standby::of(settings.data_dir.as_deref()),
             )?),
             tokens,
@@ -224,6 +229,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             neighbours: Mutex::default(),
             look_ups: Arc::default(),
             named: Mutex::default(),
+            pools: Pools::default(),
             looks_around: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
             peers: PeerWatch::default(),
@@ -333,6 +339,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Arc::clone(&self.tokens),
             Arc::clone(&self.spare_port),
             self.settings.keepalive.total(),
+            self.settings.heartbeat,
             Standby::of(self.settings.data_dir.as_deref()),
         )
     }

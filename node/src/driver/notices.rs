@@ -11,7 +11,7 @@ use netchan_proto::retirement::{self, Notice, Retirements};
 use netchan_proto::{AsRecord, Durability, NodeId, Position, ProducerId, Start};
 
 use crate::client::GiveUp;
-use crate::client::publisher::{PublisherCore, PublisherOptions};
+use crate::client::publisher::{PublisherOptions, PublisherStream};
 use crate::client::receiver::{Next, ReceiverCore, ReceiverOptions};
 use crate::driver::client_driver::ClientDriver;
 use crate::driver::waiting::within;
@@ -90,13 +90,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             give_up: Some(GiveUp { after: NOTICE_TIME, since: self.now() }),
             ..PublisherOptions::new(retirement::channel(), ProducerId(self.node().nonce()))
         };
-        let (core, publisher) = PublisherCore::new(&self.node(), options);
+        let (stream, publisher) = PublisherStream::new(&self.node(), options);
         // A new queue takes any record that is not too large.
         let queued = publisher.queue().push(&notice.to_string().as_record(), None);
         queued.map_err(|_| {
             Error::new(ErrorKind::TooLarge, "the node has too many channels to list them in a record")
         })?;
-        self.publish(core, self.target_connector(keeper)?);
+        self.publish(stream, self.target_connector(keeper)?, None);
         publisher.flush().await
     }
 }

@@ -1,6 +1,7 @@
 //! Retires a node: waits for its collectors, and tells the cluster (spec/30-fleets.md).
 
-use std::collections::BTreeMap;
+mod collectors;
+
 use std::future::poll_fn;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,12 +9,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::retirement::{LastRecords, Notice, State};
-use netchan_proto::wire::{
-    Cursors, MemberState, NamePrefix, NodeStatus, ReaderKind, Readers, Reply, Request,
-};
-use netchan_proto::{CursorName, LogInfo, NodeId, Pattern, Timestamp};
+use netchan_proto::wire::{MemberState, NamePrefix, NodeStatus, ReaderKind, Readers, Reply, Request};
+use netchan_proto::{LogInfo, NodeId, Pattern, Timestamp};
 use netchan_store::ClusterFile;
 
+pub(crate) use self::collectors::Collector;
 use crate::core::node::NodeCore;
 use crate::driver::notices::NOTICE_TIME;
 use crate::driver::{NodeRuntime, Runtime, Timer};
@@ -30,7 +30,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     pub(crate) async fn retire(
         self: &Arc<Self>,
         pattern: &Pattern,
-        cursors: &[CursorName],
+        cursors: &[Collector],
         wait: Duration,
     ) -> Result<(), Error> {
         let until = self.now().plus(wait);
@@ -42,7 +42,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
-    async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[CursorName]) -> Result<(), Error> {
+    async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[Collector]) -> Result<(), Error> {
         // In this order, the logs have the last records of a sender that has just ended.
         self.check_senders(pattern).await?;
         let logs = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
@@ -96,42 +96,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             {
                 let text = "a sender is still connected; stop it first";
                 return Err(Error::new(ErrorKind::TimedOut, text).of(&sender.channel));
-            }
-        }
-        Ok(())
-    }
-
-    async fn check_cursors(
-        self: &Arc<Self>,
-        logs: &[LogInfo],
-        pattern: &Pattern,
-        names: &[CursorName],
-    ) -> Result<(), Error> {
-        let is_meant = meant_by(pattern);
-        if !logs.is_empty() && !logs.iter().any(|log| is_meant(&log.name)) {
-            return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {pattern}")));
-        }
-        let mut positions = BTreeMap::new();
-        for page in
-            Arc::clone(self).request(Request::Cursors(Cursors { channel: None, after: None }), None).await?
-        {
-            let Reply::Cursors(page) = page else { continue };
-            positions.extend(
-                page.cursors.into_iter().map(|it| ((it.key.channel, it.key.cursor), it.position.only())),
-            );
-        }
-        for log in logs.iter().filter(|log| is_meant(&log.name) && log.first < log.next) {
-            for name in names {
-                let position = positions.get(&(log.name.clone(), name.clone())).copied().flatten();
-                let text = match position.filter(|position| position.log == log.id) {
-                    Some(position) if position.offset == log.next => continue,
-                    Some(position) => format!(
-                        "the cursor {name} is at offset {}, and the channel ends at {}",
-                        position.offset, log.next
-                    ),
-                    None => format!("no collector has read it with the cursor {name}"),
-                };
-                return Err(Error::new(ErrorKind::TimedOut, text).of(&log.name));
             }
         }
         Ok(())

@@ -306,6 +306,16 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     /// Ends the writing half. Called once; errors are ignored.
     fn poll_close(stream: &mut Self::Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
+    /// Changes the keepalive of a TCP stream, with [`Keepalive::set_on`]. Without it, the system's probes go on beside a longer
+    /// [heartbeat](crate::NodeBuilder::heartbeat).
+    fn set_keepalive(_stream: &Self::Stream, _keepalive: Keepalive) {}
+
+    /// Tells apart the executors on which [`spawn`](Self::spawn) starts tasks. Senders share a connection only within one, since each
+    /// may stop by itself.
+    fn executor_id() -> u64 {
+        0
+    }
+
     /// True if the system lists this runtime's connections in `/proc`. A simulation has connections of its own.
     #[doc(hidden)]
     const HAS_TCP_TABLES: bool = cfg!(target_os = "linux");

@@ -166,6 +166,9 @@ impl<Rt: Runtime> StreamDriver<Rt> {
         if let Some(news) = self.stream.take_news() {
             self.tell(connection, news);
         }
+        if let Some(heartbeat) = connection.take_heartbeat() {
+            self.stream.keep_alive_after(heartbeat);
+        }
         if connection.is_over() {
             self.stream.stop_waiting();
         }
@@ -200,6 +203,7 @@ impl<Rt: Runtime> StreamDriver<Rt> {
                 self.refused = tls::refusal(&error);
                 return Err(error);
             }
+            Poll::Pending if self.stream.take_partial() => connection.received_part(self.timer.now()),
             Poll::Pending => {
                 connection.read_would_block();
                 return Ok(false);

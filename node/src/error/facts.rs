@@ -22,6 +22,9 @@ pub enum ErrorCause {
     AbsolutePath,
     /// [`ErrorKind::Target`]: a later part of the name between slashes is empty, `.` or `..`.
     InvalidSegment,
+    /// [`ErrorKind::Config`]: the node has lost records that it had acknowledged to a named producer, as after a restore. A new sender
+    /// with that ID continues where they are missing.
+    RecordsLost,
 }
 
 impl ErrorCause {

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use netchan_proto::Instant;
 use netchan_proto::conn::Connection;
-use netchan_proto::limits::{CONNECTION_COST, HOLD_BYTES, HOLD_TIME, LARGE_TIME, MAX_READ, STREAM_COST};
+use netchan_proto::limits::{
+    CONNECTION_COST, CREDIT_WINDOW, HOLD_BYTES, HOLD_TIME, LARGE_TIME, MAX_READ, STREAM_COST,
+};
 
 use crate::core::budget::{Budget, ConnectionPermit, LargeBatchPermit, MemoryWait, Reservation, Waiter};
 use crate::wake::DriverWaker;
@@ -21,6 +23,8 @@ const STALL_TIME: Duration = Duration::from_secs(1);
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The output buffer may have one part in so many of a connection's share: its bytes cannot be released.
 const OUTPUT_SHARE: usize = 4;
+/// A large batch that moves gets a second more for each so many bytes. Other traffic must not keep its permit forever.
+const SLOWEST_RATE: usize = 2 << 10;
 /// In microseconds: the time after which traffic does not count for the transfer rate any more.
 const SECOND: u64 = 1_000_000;
 
@@ -37,6 +41,8 @@ pub(super) struct ConnectionBudget {
     wants_large: bool,
     /// The batches that have begun to arrive need more memory than its share, so that it needs that permission for them.
     is_starved: bool,
+    /// It has the permission, but holds too much beside that batch to read on while other connections have theirs.
+    is_crowded: bool,
     memory_wait: Option<MemoryWait>,
     /// The node holds data for the peer.
     has_data: bool,
@@ -78,6 +84,7 @@ impl ConnectionBudget {
             large: None,
             wants_large: false,
             is_starved: false,
+            is_crowded: false,
             memory_wait: None,
             has_data: false,
             moved: (now, 0),
@@ -156,9 +163,15 @@ impl ConnectionBudget {
         self.has_data = waiting + usage.read > 0;
         let share = self.node.share(self.rate);
         let must_ask_again = self.update_starved(usage, share, now);
-        let receives_large = self.large.is_some();
+        // Without a limit on reading, each of several connections could fill the windows of all its other streams.
+        let is_beyond = !self.is_starved && usage.unappended > large + share;
+        self.is_crowded = is_beyond && self.large.as_ref().is_some_and(|(permit, _)| !permit.is_alone());
+        let receives_large = self.large.is_some() && !self.is_crowded;
         connection.limit(if receives_large { MAX_READ } else { share }, share / OUTPUT_SHARE);
-        connection.pause(usage.unappended > share && !receives_large);
+        // A batch that waits for its permit has filled a window. The other streams, and PING, come behind it.
+        let waiting =
+            if self.wants_large && self.node.is_plentiful() { 2 * CREDIT_WINDOW as usize } else { 0 };
+        connection.pause(usage.unappended > share + waiting && !receives_large);
         if self.is_stalled(now) {
             connection.outbound().compact();
         }
@@ -182,8 +195,8 @@ impl ConnectionBudget {
             }
             let has_waited = self.wants_large;
             if self.large.is_none() {
-                self.ask_for_large(usage.unappended, now);
                 self.is_starved = true;
+                self.ask_for_large(usage.unappended, now);
                 return has_waited && self.large.is_some();
             }
             return false;
@@ -224,7 +237,7 @@ impl ConnectionBudget {
     }
 
     fn ask_for_large(&mut self, bytes: usize, now: Instant) {
-        self.large = self.node.take_large(bytes, &self.waiter).map(|permit| (permit, now));
+        self.large = self.node.take_large(bytes, self.is_starved, &self.waiter).map(|permit| (permit, now));
         self.wants_large = self.large.is_none();
     }
 
@@ -246,10 +259,12 @@ impl ConnectionBudget {
         self.wants_large
     }
 
-    /// Whether its large batch takes too long while others wait to send theirs.
+    /// Returns true if its large batch has stalled while others wait to send theirs.
     pub(super) fn is_large_overdue(&self, now: Instant) -> bool {
-        self.node.is_large_wanted()
-            && self.large.as_ref().is_some_and(|(_, since)| now.since(*since) >= LARGE_TIME)
+        let Some((permit, since)) = &self.large else { return false };
+        let extra = if self.is_starved { 0 } else { permit.bytes() / SLOWEST_RATE };
+        let moved = self.moved.0.clamp(*since, since.plus(Duration::from_secs(extra as u64)));
+        now.since(moved) >= LARGE_TIME && (self.is_crowded || self.node.is_large_wanted())
     }
 
     /// When to [`update`](Self::update) next, if nothing else happens.

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use netchan_proto::batch::{Batch, BatchStream, HEADER_LEN};
+use netchan_proto::batch::{Batch, BatchError, BatchStream, HEADER_LEN};
 use netchan_proto::conn::Window;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
@@ -213,6 +213,16 @@ impl PublishStream {
         self.appender.as_ref().is_none_or(Appender::is_idle)
     }
 
+    /// Ends the stream if it only waits for room in its log.
+    pub(super) fn end_if_blocked(&self, shared: &mut Shared) -> Step {
+        let is_blocked = |it: &Appender| it.postponed.is_some() && !it.is_paused() && it.acks.are_durable();
+        if !self.appender.as_ref().is_some_and(is_blocked) {
+            return Step::Idle;
+        }
+        let text = "the channel has no room for now, and holds up other streams; use another connection";
+        self.fail(ErrorFrame::new(ErrorCode::TOO_MANY_STREAMS, text), shared)
+    }
+
     /// Appends what it can, and acknowledges what the log has.
     pub(super) fn turn(&mut self, shared: &mut Shared) -> Step {
         let Some(appender) = &mut self.appender else { return Step::Idle };
@@ -324,9 +334,7 @@ impl Appender {
         while !self.is_paused() {
             let batch = match self.postponed.take() {
                 Some(batch) => Some(batch),
-                None => self.batches.next_batch().map_err(|error| {
-                    ErrorFrame::new(ErrorCode::MALFORMED, format!("a published batch is damaged: {error}"))
-                })?,
+                None => self.batches.next_batch().map_err(damaged)?,
             };
             if let Some(batch) = batch {
                 if self.log.has_unsaved_producers() {
@@ -399,10 +407,13 @@ impl Appender {
         let first = header.base_offset.0;
         self.check_sequence(first)?;
         let refuse_at = self.refuse_at.take();
+        // A batch that has to wait stays compressed, so the node holds no more than what came.
+        let decompressed = batch.decompressed(&self.claim.producer).map_err(damaged)?;
+        let plain = decompressed.as_ref().unwrap_or(&batch);
         let appended = match &self.atomic {
-            None => self.log.append_batch(&self.claim, &batch),
+            None => self.log.append_batch(&self.claim, plain),
             Some(append) if append.count == header.record_count => {
-                self.log.append_atomic_batch(&self.claim, &batch, append.if_next)
+                self.log.append_atomic_batch(&self.claim, plain, append.if_next)
             }
             Some(_) => {
                 return Err(ErrorFrame::new(
@@ -579,6 +590,10 @@ impl Appender {
             shared.connection.grant(id, total);
         }
     }
+}
+
+fn damaged(error: BatchError) -> ErrorFrame {
+    ErrorFrame::new(ErrorCode::MALFORMED, format!("a published batch is damaged: {error}"))
 }
 
 fn within_batch(frame: &str) -> ErrorFrame {

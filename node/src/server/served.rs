@@ -92,6 +92,7 @@ impl Served {
             connection: Connection::new(config, now)
                 .serving_appends()
                 .serving_ends()
+                .serving_compression()
                 .accept(Arc::clone(&tokens.granted)),
             jobs: JobQueue::new(&driver),
             read_memory: ReadMemory::new(node.budget()),
@@ -452,6 +453,12 @@ impl Served {
         let shared = &mut self.shared;
         let count = self.publishers.len();
         self.publishers.retain_mut(|publisher| publisher.turn(shared) != Step::Over);
+        if self.publishers.len() > 1
+            && shared.connection.wants_memory()
+            && shared.budget.is_stalled(shared.now)
+        {
+            self.publishers.retain(|publisher| publisher.end_if_blocked(shared) != Step::Over);
+        }
         self.on_publishers_gone(count);
     }
 

@@ -2,9 +2,10 @@
 
 use netchan_node::{ErrorKind, ReceiverCore, ReceiverOptions};
 use netchan_proto::batch::BatchStream;
-use netchan_proto::batch::{BatchBuilder, BatchHeader, HEADER_LEN, Stamp};
+use netchan_proto::batch::{BatchBuilder, BatchHeader, HEADER_LEN, RECORD_PREFIX, Stamp};
 use netchan_proto::conn::{ConnectionConfig, Event};
 use netchan_proto::crc::crc32c;
+use netchan_proto::limits::MAX_COMPRESSED;
 use netchan_proto::subscription::Subscription;
 use netchan_proto::wire::{End, GapReason, Open, PublishOpen, Request, SettingsChange};
 use netchan_proto::{
@@ -61,21 +62,23 @@ fn compressed_batches_are_sent_as_they_are_stored() {
     assert!(Offset(0) < from && from < Offset(500), "{from}");
 }
 
-/// NC-BAT-029
+/// NC-BAT-029, NC-PUB-045
 #[test]
-fn compressed_batches_from_publishers_are_refused() {
+fn compressed_batches_from_publishers_are_refused_beyond_their_limit() {
     let node = TestNode::new();
     let mut link = Link::new(&node);
     let id = link.publish_open("my_log", 1);
-    let mut builder = BatchBuilder::new(Offset(0), None);
-    builder.push(Timestamp(0), &vec![0; 1000].as_record());
-    let seed = ProducerId([1; 16]);
-    let stamp = Stamp { seed: &seed.0, epoch: Epoch(0), durable_offset: Offset(0), previous_crc: 0 };
-    let (header, bytes) = builder.finish_as(stamp, Compression::Lz4);
-    assert_eq!(header.compression, Compression::Lz4);
-    link.offer(id, bytes);
-    assert_eq!(link.stream_error(id).unwrap().code, ErrorCode::MALFORMED);
-    assert_eq!(node.log("my_log").queued(), Offset(0));
+    for (excess, code) in [(0, None), (1, Some(ErrorCode::MALFORMED))] {
+        let mut builder = BatchBuilder::new(Offset(excess as u64), None);
+        builder.push(Timestamp(0), &vec![0; MAX_COMPRESSED - RECORD_PREFIX + excess].as_record());
+        let seed = ProducerId([1; 16]);
+        let stamp = Stamp { seed: &seed.0, epoch: Epoch(0), durable_offset: Offset(0), previous_crc: 0 };
+        let (header, bytes) = builder.finish_as(stamp, Compression::Lz4);
+        assert_eq!(header.compression, Compression::Lz4);
+        link.offer(id, bytes);
+        assert_eq!(link.stream_error(id).map(|error| error.code), code);
+        assert_eq!(node.log("my_log").queued(), Offset(1));
+    }
 }
 
 fn receives(peer: &mut ScriptedNode) -> Vec<Got> {

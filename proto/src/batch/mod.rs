@@ -20,6 +20,7 @@ mod decode;
 pub mod digest;
 mod header;
 pub mod known_headers;
+mod published;
 pub mod record;
 mod span;
 mod stream;

@@ -108,3 +108,8 @@ pub fn is_final(error: &ConnectionError) -> bool {
         )
     )
 }
+
+/// True if the node cannot store records for now, whichever are sent.
+pub fn is_refusal_of_data(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::DISK_FULL | ErrorCode::POISONED)
+}

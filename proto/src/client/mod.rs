@@ -31,9 +31,9 @@ pub use self::reconnect::Reconnect;
 /// this module, these are no public API.
 #[doc(hidden)]
 pub mod parts {
-    pub use super::error::is_final;
+    pub use super::error::{is_final, is_refusal_of_data};
     pub use super::publisher::outbox::{Outbox, Queued};
-    pub use super::publisher::publication::Publication;
+    pub use super::publisher::publication::{Publication, Share, Turn};
     pub use super::receiver::records::Step;
     pub use super::reconnect::Passed;
 }

@@ -103,6 +103,11 @@ impl Input {
         &self.bytes
     }
 
+    /// Returns true if the first frame was incomplete when it was last looked at.
+    pub(super) fn is_within_frame(&self) -> bool {
+        self.frame_len > 0
+    }
+
     /// Whether the limit prevents a frame from being completed.
     pub(super) fn is_limited(&self) -> bool {
         !self.has_space() && self.bytes.len() < self.frame_len

@@ -19,6 +19,7 @@ mod end_point;
 mod event;
 mod handshake;
 mod input;
+mod liveness;
 mod outbound;
 mod phase;
 mod publishing;
@@ -42,6 +43,7 @@ use bytes::{Buf, Bytes, BytesMut};
 pub use self::access::Opening;
 pub use self::event::{ConnectionError, Event, Full, Peer};
 use self::input::Input;
+use self::liveness::Liveness;
 pub use self::outbound::Outbound;
 use self::phase::Phase;
 use self::rate_limit::{RateLimit, is_limited};
@@ -148,6 +150,7 @@ pub struct Connection {
     peer_serves: Serves,
     serves_appends: bool,
     serves_ends: bool,
+    serves_compression: bool,
     /// Streams that were not sent because the peer does not serve their type, until that is reported.
     unserved: VecDeque<(StreamId, FrameType)>,
     shared: SharedCredit,
@@ -161,7 +164,10 @@ pub struct Connection {
     /// Whether bytes have arrived since the connection was last idle.
     busy: bool,
     pinged: Option<Instant>,
+    liveness: Liveness,
     rate_limit: RateLimit,
+    /// See [`take_control_frames`](Self::take_control_frames).
+    control_frames: u32,
     traffic: Traffic,
 }
 
@@ -173,6 +179,7 @@ impl Connection {
             peer_serves: Serves::default(),
             serves_appends: false,
             serves_ends: false,
+            serves_compression: false,
             unserved: VecDeque::new(),
             shared: SharedCredit::default(),
             transport: Transport::Plain,
@@ -198,7 +205,9 @@ impl Connection {
             ping_lead: Duration::ZERO,
             busy: true,
             pinged: None,
+            liveness: Liveness::default(),
             rate_limit: RateLimit::full(now),
+            control_frames: 0,
             traffic: Traffic::default(),
             config,
         };
@@ -298,9 +307,10 @@ impl Connection {
     pub fn received(&mut self, count: usize, now: Instant) {
         if count > 0 {
             self.traffic.bytes_in += count as u64;
-            self.last_received = now;
-            self.busy = true;
-            self.pinged = None;
+            self.note_input(now);
+            if self.input.is_within_frame() {
+                self.show_life(now);
+            }
             self.input.received(count);
         }
     }
@@ -383,10 +393,7 @@ impl Connection {
                 Some((sent.plus(self.config.peer_timeout).plus(self.ping_lead), Deadline::Silence))
             }
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
-            (Phase::Ready, None) => {
-                let silence = PING_INTERVAL.min(self.config.peer_timeout).saturating_sub(self.ping_lead);
-                Some((self.last_received.plus(silence), Deadline::Ping))
-            }
+            (Phase::Ready, None) => Some((self.next_ping(), Deadline::Ping)),
             _ => Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }
     }
@@ -472,6 +479,12 @@ impl Connection {
         Traffic { bytes_out: sent.max(self.traffic.bytes_out), ..self.traffic }
     }
 
+    /// The number of frames since the last call that count against the peer's limit on control frames.
+    #[doc(hidden)]
+    pub fn take_control_frames(&mut self) -> u32 {
+        std::mem::take(&mut self.control_frames)
+    }
+
     /// The number of open streams.
     pub fn stream_count(&self) -> usize {
         self.streams.len()
@@ -519,6 +532,7 @@ impl Connection {
             Message::Pong(token) => self.round_trip.on_pong(token, self.last_received),
             Message::Serves(_) | Message::Ignorable { .. } => {}
             Message::SharedCredit(total) => self.shared.allow(total),
+            Message::Heartbeat(seconds) => self.on_heartbeat(seconds),
             Message::GoAway(go_away) => return Ok(Some(Event::GoAway(go_away))),
             Message::Error(error) if id == StreamId::CONNECTION => {
                 return Err(self.close(ConnectionError::Theirs { code: error.code, text: error.text }));
@@ -658,6 +672,7 @@ impl Connection {
         message.encode(id, &mut self.scratch);
         self.out.copy(&self.scratch);
         self.traffic.frames_out += 1;
+        self.control_frames = self.control_frames.saturating_add(is_limited(message.kind()).into());
     }
 
     /// Sends on a stream unless it has ended.

@@ -21,6 +21,7 @@ impl Connection {
 
     /// Publisher: sends a range of the published batches, at most [`room`](Self::room) bytes.
     pub fn publish(&mut self, id: StreamId, range: Bytes) {
+        self.expect_answer();
         if let Some(Stream::Publishing { flow, opened: true, closing: false }) = self.streams.get_mut(id) {
             self.traffic.frames_out += send_ranges(&mut self.out, FrameType::PUBLISH, id, flow, range);
         }
@@ -39,6 +40,7 @@ impl Connection {
     pub fn append(&mut self, id: StreamId, append: &Append) {
         if let Some(Stream::Publishing { opened: true, closing: false, .. }) = self.streams.get(id) {
             self.send(id, &Message::Append(append.clone()));
+            self.expect_answer();
         }
     }
 
@@ -50,6 +52,7 @@ impl Connection {
             && *opened
         {
             self.send(id, &Message::PublishClose);
+            self.expect_answer();
         }
     }
 

@@ -110,6 +110,7 @@ impl Connection {
 
     /// Sender: sends a range of batches, at most [`room`](Self::room) bytes. Worker, caller and their node: of messages.
     pub fn data(&mut self, id: StreamId, range: Bytes) {
+        self.expect_answer();
         if let Some(
             Stream::Sending { flow, opened: true, .. }
             | Stream::Jobs { outbound: flow, opened: true, closing: false, .. },

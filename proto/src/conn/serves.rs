@@ -2,6 +2,7 @@
 
 use super::streams::Stream;
 use super::{Connection, Event, Full};
+use crate::batch::compression::Compression;
 use crate::error_code::ErrorCode;
 use crate::wire::{ErrorFrame, FrameType, Message, Serves, StreamId};
 
@@ -27,9 +28,21 @@ impl Connection {
         self
     }
 
+    /// Has the handshake announce that published batches may be compressed with the codecs of this build.
+    #[must_use]
+    pub fn serving_compression(mut self) -> Connection {
+        self.serves_compression = true;
+        self
+    }
+
     pub(super) fn own_serves(&self) -> Serves {
         let mut serves = Serves { appends: self.serves_appends, ..Serves::of_this_build() };
         serves.types.extend(self.serves_ends.then_some(FrameType::WATCH_ENDS));
+        if self.serves_compression {
+            serves
+                .codecs
+                .extend([Compression::Lz4, Compression::Zstd].into_iter().filter(|it| it.is_known()));
+        }
         serves
     }
 
@@ -50,6 +63,7 @@ impl Connection {
         if served.is_empty() || served.contains(&message.kind()) {
             let id = self.streams.open(stream).ok_or(Full)?;
             self.send(id, message);
+            self.expect_answer();
             return Ok(id);
         }
         // No method sends on the stream of a request.

@@ -42,7 +42,14 @@ impl Connection {
         self.round_trip.shortest.unwrap_or_default()
     }
 
-    pub(super) fn ping(&mut self, now: Instant) {
+    /// Returns true until the last PING is answered. The peer has then read all that was sent before it.
+    #[doc(hidden)]
+    pub fn awaits_pong(&self) -> bool {
+        self.round_trip.sent.is_some()
+    }
+
+    #[doc(hidden)]
+    pub fn ping(&mut self, now: Instant) {
         self.round_trip.sent = Some(now);
         self.send(StreamId::CONNECTION, &Message::Ping(now.0));
     }

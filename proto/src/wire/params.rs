@@ -10,6 +10,7 @@ use nom::number::complete::le_u16;
 use super::admin::{Unknown, put_settings, settings};
 use super::parse::{FieldError, Parsed, Put, fail, text};
 use super::token_rights::TokenRights;
+use crate::batch::compression::Compression;
 use crate::limits::MAX_PEER_TEXT;
 use crate::partition::Partitions;
 use crate::settings::Settings;
@@ -43,6 +44,9 @@ const ADDRESS: u16 = 0x0016;
 /// The node accepts APPEND. In SERVES; its value is ignored.
 const APPENDS: u16 = 0x0017;
 
+/// In SERVES: the codecs of published batches.
+const CODECS: u16 = 0x0018;
+
 /// The parameters of RELAYED.
 #[derive(Debug, Default)]
 pub(super) struct RelayedParams {
@@ -65,21 +69,28 @@ pub(super) fn params(input: &[u8]) -> Parsed<'_, ()> {
     walk(input, |_, _| Ok(()))
 }
 
-/// Like [`params`], but returns whether SERVES declares appends.
-pub(super) fn serves_params(input: &[u8]) -> Parsed<'_, bool> {
-    let mut appends = false;
-    let (input, ()) = walk(input, |id, _| {
+/// Like [`params`], but returns whether SERVES declares appends, and its codecs.
+pub(super) fn serves_params(input: &[u8]) -> Parsed<'_, (bool, Vec<Compression>)> {
+    let (mut appends, mut codecs) = (false, Vec::new());
+    let (input, ()) = walk(input, |id, bytes| {
         appends |= id == APPENDS;
+        if id == CODECS {
+            codecs = bytes.iter().copied().filter_map(Compression::from_code).collect();
+        }
         Ok(())
     })?;
-    Ok((input, appends))
+    Ok((input, (appends, codecs)))
 }
 
 /// Appends the parameters of SERVES.
-pub(super) fn put_serves_params(appends: bool, out: &mut Vec<u8>) {
+pub(super) fn put_serves_params(appends: bool, codecs: &[Compression], out: &mut Vec<u8>) {
     if appends {
         out.u16(APPENDS);
         out.bytes16(&[]);
+    }
+    if !codecs.is_empty() {
+        out.u16(CODECS);
+        out.bytes16(&codecs.iter().map(|codec| codec.code()).collect::<Vec<_>>());
     }
 }
 

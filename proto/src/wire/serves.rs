@@ -5,6 +5,7 @@ use nom::number::complete::le_u32;
 use super::frame::FrameType;
 use super::params::{put_serves_params, serves_params};
 use super::parse::{Parsed, Put, array, bytes8};
+use crate::batch::compression::Compression;
 use crate::limits::MAX_MATCHES;
 use crate::types::NodeId;
 
@@ -20,6 +21,8 @@ pub struct Serves {
     pub node: NodeId,
     /// True if publishers may send APPEND.
     pub appends: bool,
+    /// The codecs with which publishers may compress their batches.
+    pub codecs: Vec<Compression>,
 }
 
 impl Serves {
@@ -36,7 +39,7 @@ impl Serves {
         let (input, types) = bytes8(input)?;
         let (input, channels) = le_u32(input)?;
         let (input, node) = array(input)?;
-        let (input, appends) = serves_params(input)?;
+        let (input, (appends, codecs)) = serves_params(input)?;
         Ok((
             input,
             Serves {
@@ -44,6 +47,7 @@ impl Serves {
                 channels,
                 node: NodeId(node),
                 appends,
+                codecs,
             },
         ))
     }
@@ -53,6 +57,6 @@ impl Serves {
         out.bytes8(&types);
         out.u32(self.channels);
         out.all(&self.node.0);
-        put_serves_params(self.appends, out);
+        put_serves_params(self.appends, &self.codecs, out);
     }
 }

@@ -281,6 +281,8 @@ frames! {
         0x82 SERVES Serves(Serves);
         /// The total of all DATA on the connection beyond which the peer begins no further batches. May be ignored.
         0x83 SHARED_CREDIT SharedCredit(u64);
+        /// Asks for no PING before this many seconds of silence. May be ignored.
+        0x84 HEARTBEAT Heartbeat(u64);
     }
     stream {
         /// Reading begins.

@@ -13,11 +13,7 @@ pub struct Known {
 }
 
 /// The findings that are not mended yet.
-pub const KNOWN: &[Known] = &[Known {
-    name: "a push ends when its hub is restored",
-    seed: 16,
-    words: &["Push of Device gets Config", "a backup was restored"],
-}];
+pub const KNOWN: &[Known] = &[];
 
 impl Known {
     pub(super) fn matches(&self, violation: &str) -> bool {

@@ -268,6 +268,9 @@ impl Ledger {
             (_, Some(Role::Push)) => false,
             // A named producer is told to start again once its node has lost records.
             (ErrorKind::Config, Some(Role::Stage)) => after(Fault::Restore),
+            (ErrorKind::Config, None) => {
+                error.why() == Some(netchan_node::ErrorCause::RecordsLost) && after(Fault::Restore)
+            }
             // A sender without a name is remembered only for a while once a fault has cut it off (docs/limits.md).
             (ErrorKind::Forgotten, Some(role)) if role != Role::Stage => {
                 self.affected(now(), Cause::is_rough)

@@ -198,12 +198,14 @@ impl Run {
     async fn push(&self) -> Outcome {
         let (life, since) = (Arc::clone(&self.life), now());
         let push =
-            self.node.push("logs/**", format!("{}/hosts/device/", HUB.address())).on_error(move |error| {
-                let mut ledger = life.ledger();
-                if let Err(error) = ledger.told(Flow::Hosts, error) {
-                    ledger.failed(Program::Device, None, since, &error);
-                }
-            });
+            self.node.push("logs/**", format!("{}/hosts/device/", HUB.address())).cursor("hub").on_error(
+                move |error| {
+                    let mut ledger = life.ledger();
+                    if let Err(error) = ledger.told(Flow::Hosts, error) {
+                        ledger.failed(Program::Device, None, since, &error);
+                    }
+                },
+            );
         push.run().await.and(Err(ended()))
     }
 }

@@ -216,6 +216,16 @@ impl Machine {
         network(|network, _, _, _| network.set_bandwidth(self.line(), rate));
     }
 
+    /// The connections that are open on the machine's line.
+    pub fn connections(self) -> usize {
+        network(|network, _, _, _| network.links_of(self.line()).len())
+    }
+
+    /// The bytes that its peers have read from the machine's line.
+    pub fn uploaded(self) -> u64 {
+        network(|network, _, _, _| network.uploaded(self.line()))
+    }
+
     /// Interrupts the connections of the machine's line. Both ends get an error.
     pub fn cut_line(self) {
         network(|network, _, _, _| network.links_of(self.line())).into_iter().for_each(cut);

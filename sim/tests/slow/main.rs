@@ -4,5 +4,6 @@ mod appends;
 mod bucket;
 #[cfg(unix)] // its programs share a data directory
 mod life;
+mod links;
 mod members;
 mod seeds;

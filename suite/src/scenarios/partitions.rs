@@ -98,7 +98,7 @@ pub fn records_of_a_key_stay_in_order_over_cut_connections<S: TestRuntime, R: Te
         }
         gather_keys::<R>(&mut remote, Partitions::new(3).unwrap());
     });
-    assert!(proxy.connections() > 3 * SENDERS as u64, "nothing was cut");
+    assert!(proxy.connections() > 3, "nothing was cut");
 }
 
 /// Openings without the number use the existing one, and those with another number fail.

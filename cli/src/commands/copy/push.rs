@@ -40,6 +40,7 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         .follow(args.follow)
         .append(args.append)
         .settings(args.keeping.settings());
+    let push = args.cursor.iter().fold(push, |push, cursor| push.cursor(cursor.as_str()));
     let push = push.on_error(move |error| {
         let mut gravest = gravest.lock().unwrap_or_else(PoisonError::into_inner);
         *gravest = print(error, args.append, status).max(*gravest);

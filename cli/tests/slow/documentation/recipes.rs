@@ -199,6 +199,11 @@ fn a_device_pushes_and_a_pod_retires_as_the_page_on_fleets_says() {
     page.start("send");
     page.start("copy");
     page.dir.run("recv hosts/web1/logs/app --data-dir hub --from earliest -n 1").success();
+    page.services.truncate(2);
+    page.run("set");
+    page.start("copy");
+    page.services.remove(1);
+    page.dir.run("retire logs/** --cursor hub --wait 3m").success();
     page.services.truncate(1);
     fs::remove_dir_all(page.dir.path("data")).unwrap();
 

@@ -9,20 +9,28 @@
 //! too, and resume with a new sender.
 
 mod content;
+mod trail;
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 
+use netchan_proto::batch::AtomicBatch;
 use netchan_proto::copy::{Progress, producer_id};
-use netchan_proto::{AsRecord, LogId, Offset, Position, RecordBatch};
+use netchan_proto::wire::Note;
+use netchan_proto::{AsRecord, LogId, Offset, Position, RecordBatch, RecordRef};
 
 pub use self::content::{common_content, content_of, declare};
+pub(crate) use self::trail::Trail;
 use crate::api::sender::Sender;
 use crate::api::{Receiver, SenderBuilder};
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
+
+/// The bytes of an append that spans epochs. A probe or a cut wastes all of it.
+const SPAN_BYTES: usize = 32 << 10;
 
 /// The next records of a source, or none at its end.
 pub type Records = Result<Option<RecordBatch>, Error>;
@@ -53,6 +61,13 @@ pub struct Lane {
     log: LogId,
     sender: Sender,
     progress: Progress,
+    trail: Option<Arc<Trail>>,
+    /// Records that share one note, which is the last that any of them needs.
+    span: Option<(AtomicBatch, Note)>,
+    /// This run has stored a note already.
+    has_noted: bool,
+    /// The caller was told of a loss, which the destination does not know yet.
+    has_loss: bool,
 }
 
 impl Lane {
@@ -72,7 +87,20 @@ impl Lane {
     ) -> Result<Lane, E> {
         let earlier = sender.producer().await?;
         let progress = Progress::resume(log, earlier.next_sequence, &earlier.note);
-        Ok(Lane { log, sender, progress: progress.map_err(|error| unusable(error.to_string()))? })
+        let progress = progress.map_err(|error| unusable(error.to_string()))?;
+        let trail =
+            sender.publisher().map(|it| Arc::new(Trail::new(Arc::clone(it.queue()), progress.position())));
+        Ok(Lane { log, sender, progress, trail, span: None, has_noted: false, has_loss: false })
+    }
+
+    pub(crate) fn trail(&self) -> Option<Arc<Trail>> {
+        self.trail.clone()
+    }
+
+    /// Returns true if the copy is new, and the destination had records before.
+    pub(crate) fn follows_others(&self) -> bool {
+        let end = self.sender.publisher().and_then(|publisher| publisher.queue().first_end());
+        self.position().is_none() && end > Some(Offset::ZERO)
     }
 
     /// Returns the position in the source after the last record that any run has copied, or `None` for a new copy.
@@ -94,10 +122,84 @@ impl Lane {
     #[inline]
     pub async fn send(&mut self, record: impl AsRecord, at: Position) -> Result<(), Error> {
         // The note goes first. A run that found the record without it would count from the note before, and resume in the wrong place.
-        if let Some((sequence, note)) = self.progress.advance(at) {
+        if let Some((sequence, note)) = self.advance(at) {
             self.sender.note(sequence, note).await?;
         }
         self.sender.send(record).await.map(drop)
+    }
+
+    #[inline]
+    fn advance(&mut self, at: Position) -> Option<(u64, Note)> {
+        let (sequence, note) = self.progress.advance(at)?;
+        self.trail.iter().for_each(|trail| trail.jump(sequence, at));
+        self.has_noted = true;
+        Some((sequence, note))
+    }
+
+    fn can_append(&self) -> bool {
+        self.sender.publisher().is_some_and(|publisher| publisher.queue().serves_appends())
+    }
+
+    /// Like [`send`](Self::send), but gathers small records in one append. Each run of a sender begins an epoch, and the destination
+    /// would wait for its disk or its bucket at the note of each.
+    async fn gather(&mut self, record: RecordRef<'_>, at: Position) -> Result<(), Error> {
+        let len = record.payload.len() + record.key.map_or(0, <[u8]>::len) + record.headers.len();
+        if self.span.as_ref().is_some_and(|(batch, _)| batch.byte_len() + len > SPAN_BYTES) {
+            self.end_span().await?;
+        }
+        let begins = self.position() != Some(at) && self.has_noted && len <= SPAN_BYTES;
+        if self.span.is_none() && !(begins && self.can_append()) {
+            return self.send(record, at).await;
+        }
+        let jump = self.advance(at);
+        let (batch, last) = self.span.get_or_insert_default();
+        if let Some((_, note)) = jump {
+            *last = note;
+        }
+        batch.push(&record).map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()))
+    }
+
+    async fn end_span(&mut self) -> Result<(), Error> {
+        let Some(((batch, note), publisher)) = self.span.take().zip(self.sender.publisher()) else {
+            return Ok(());
+        };
+        publisher.queue().append(batch, None, Some(note)).await.map(drop)
+    }
+
+    /// The source has no more records for now, and goes on `at` this position. After a loss that is stored, or each run would report it again.
+    async fn settle(&mut self, at: Option<Position>) -> Result<(), Error> {
+        self.end_span().await?;
+        let Some(at) = at.filter(|at| at.log == self.log && std::mem::take(&mut self.has_loss)) else {
+            return Ok(());
+        };
+        let Some((sequence, note)) = self.progress.skip_to(at) else { return Ok(()) };
+        self.trail.iter().for_each(|trail| trail.jump(sequence, at));
+        if !self.can_append() {
+            return self.sender.note(sequence, note).await;
+        }
+        // Unlike a note, an append is answered.
+        self.span = Some((AtomicBatch::default(), note));
+        self.end_span().await
+    }
+
+    /// Waits for the next batch. Nothing is held back while the source is quiet.
+    async fn next<Rt: Runtime>(
+        &mut self,
+        receiver: &mut Receiver<Rt>,
+        mut on_arrival: impl FnMut(Arrival),
+    ) -> Result<Records, Error> {
+        if self.span.is_some() || self.has_loss {
+            // A position that the receiver reaches later may be beyond a loss that nobody was told of.
+            let at = receiver.position();
+            let polled = poll_fn(|cx| Poll::Ready(pin!(read(receiver, &mut on_arrival)).poll(cx))).await;
+            if !matches!(polled, Poll::Ready(Ok(Some(_)))) {
+                self.settle(at).await?;
+            }
+            if let Poll::Ready(records) = polled {
+                return Ok(records);
+            }
+        }
+        Ok(read(receiver, on_arrival).await)
     }
 
     /// Sends the records of `receiver` until that stops. `first` is what the caller has [`read`] from it already.
@@ -114,22 +216,31 @@ impl Lane {
             loop {
                 let records = match first.take() {
                     Some(first) => first,
-                    None => read(receiver, &mut on_arrival).await,
+                    None => self.next(receiver, &mut on_arrival).await?,
                 };
                 let records = match records {
                     Ok(Some(records)) => records,
                     Ok(None) => return Ok(Stop::End),
-                    Err(error) if error.kind().is_loss() => return Ok(Stop::Loss(error)),
+                    Err(error) if error.kind().is_loss() => {
+                        self.has_loss = true;
+                        return Ok(Stop::Loss(error));
+                    }
                     Err(error) => return Ok(Stop::Failed(error)),
                 };
                 // A new copy opens its source by name, and that may be another log by now, with a producer of its own.
                 let Some(after) = receiver.position().filter(|after| after.log == self.log) else {
+                    self.end_span().await?;
                     let error = Error::new(ErrorKind::OtherLog, "it was deleted and created again");
                     return Ok(Stop::Failed(error.of(receiver.name())));
                 };
                 // A batch has one epoch, so one look at the position serves all its records.
                 for record in &records {
-                    self.send(&record, Position { offset: record.offset, ..after }).await?;
+                    let at = Position { offset: record.offset, ..after };
+                    if self.span.is_none() && self.position() == Some(at) {
+                        self.send(&record, at).await?;
+                    } else {
+                        self.gather(record.as_record(), at).await?;
+                    }
                 }
             }
         };

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::{CursorName, NodeId};
+use netchan_proto::NodeId;
 
 use super::Node;
 use crate::api::PushBuilder;
 use crate::api::time_limit::RunInTime;
 use crate::driver::Runtime;
+use crate::driver::retire::Collector;
 use crate::error::{Error, ErrorKind};
 use crate::target::parse_pattern;
 
@@ -24,6 +25,9 @@ impl<Rt: Runtime> Node<Rt> {
     /// Waits until each of these cursors or groups is at the end of this machine's channels that match `pattern`, and then tells the cluster
     /// that this node will not return. Once it stops, [receivers of all nodes](crate::PatternBuilder::all) forget it, and its disk can go.
     ///
+    /// For a cursor that reads only some of these channels, write `CURSOR=PATTERN`, as in `"archive=logs/**"`. A group is not waited
+    /// for in the results and dead jobs that it has written.
+    ///
     /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that
     /// this one has joined, so these must be permanent. It is cancelled if the node is started again. Without a cluster, the call only waits.
     ///
@@ -31,7 +35,7 @@ impl<Rt: Runtime> Node<Rt> {
     ///
     /// # Errors
     /// [`ErrorKind::TimedOut`] if a cursor is still missing or behind after `wait`, or a sender is still connected;
-    /// [`ErrorKind::NoChannel`] if there are channels, and none matches; [`ErrorKind::Config`] without a cursor, or without a node to store the
+    /// [`ErrorKind::NoChannel`] if there are channels, and none matches; [`ErrorKind::Config`] for a channel without a cursor to wait for, or without a node to store the
     /// notice on; the error of that node.
     ///
     /// # Cancel safety
@@ -43,10 +47,9 @@ impl<Rt: Runtime> Node<Rt> {
         wait: Duration,
     ) -> Rt::Output<Result<(), Error>> {
         let (runtime, pattern) = (Arc::clone(&self.0), parse_pattern(pattern.as_ref()));
-        let cursors: Result<Vec<_>, _> =
-            cursors.into_iter().map(|name| CursorName::new(name.as_ref())).collect();
+        let cursors: Vec<String> = cursors.into_iter().map(|text| text.as_ref().to_owned()).collect();
         Rt::try_run(async move {
-            let ((None, pattern), cursors) = (pattern?, cursors?) else {
+            let (None, pattern) = pattern? else {
                 return Err(Error::new(
                     ErrorKind::Target,
                     "a node retires on its own machine: give the pattern without an address",
@@ -55,7 +58,9 @@ impl<Rt: Runtime> Node<Rt> {
             if cursors.is_empty() {
                 return Err(Error::new(ErrorKind::Config, "name the cursor of at least one collector"));
             }
-            runtime.retire(&pattern, &cursors, wait).await
+            let collectors: Result<Vec<_>, _> =
+                cursors.iter().map(|text| Collector::parse(text, &pattern)).collect();
+            runtime.retire(&pattern, &collectors?, wait).await
         })
     }
 

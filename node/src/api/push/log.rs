@@ -6,45 +6,61 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::{Reply, Request};
-use netchan_proto::{ChannelName, Content, LogInfo, Start};
+use netchan_proto::{ChannelName, Content, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use crate::api::lane::{Lane, Stop, has_records};
 use crate::api::sender::Sender;
 use crate::api::{ReceiverBuilder, SenderBuilder};
+use crate::client::publisher::Publisher;
 use crate::client::receiver::Wanted;
 use crate::driver::Runtime;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::event::Event;
 use crate::target::{Remote, Target};
+use crate::wake::lock;
+
+/// The bytes that a lane reads ahead from this machine. A larger window would only take memory.
+const LOCAL_WINDOW: u64 = 128 << 10;
 
 impl<Rt: Runtime> Push<Rt> {
-    /// Copies the log until it ends or is deleted, and all its records are durable on the hub.
-    pub(super) async fn copy(&self, log: &LogInfo) -> Result<(), Error> {
+    /// Copies the log until it ends or is deleted, and all its records are durable on the hub. Returns its sender, if it had one.
+    /// `is_loss_told`: the program knows already that the hub lacks records. That is reset once they are being sent again.
+    pub(super) async fn copy(
+        &self,
+        log: &LogInfo,
+        is_loss_told: &mut bool,
+    ) -> Result<Option<Publisher>, Error> {
         if self.is_a_copy(log).await? {
-            return Ok(());
+            return Ok(None);
         }
-        // The sender declares the codec as it opens, which saves a connection to the hub. A receiver could tell it too, but would
+        // The sender declares the codec as it opens, which saves a round trip to the hub. A receiver could tell it too, but would
         // then stay unread for as long as the hub is away.
         let content = match self.ask(&self.source, Request::Describe(log.name.clone())).await {
             Ok(Some(Reply::Description(found))) if found.log == log.id => found.content,
             Err(error) if !is_deleted(&error) => return Err(error),
             _ => {
                 self.report(deleted(log));
-                return Ok(());
+                return Ok(None);
             }
         };
+        let cursor = self.open_cursor(log).await;
         let sender = self.open_sender(log, content).await?;
-        let (mut copying, mut reporting) =
-            (pin!(self.copy_records(log, &sender)), pin!(self.report_outages(&sender)));
-        poll_fn(|cx| {
+        let copying =
+            async { self.copy_records(log, self.resume(log, &sender, cursor, is_loss_told).await?).await };
+        let (mut copying, mut reporting) = (pin!(copying), pin!(self.report_outages(&sender)));
+        let copied = poll_fn(|cx| {
             let copied = copying.as_mut().poll(cx);
             if copied.is_pending() {
                 let _ = reporting.as_mut().poll(cx);
             }
             copied
         })
-        .await
+        .await;
+        lock(&self.progress).end(log.id);
+        // A push that follows saves its cursors with each list.
+        let saved = if self.options.follows { Ok(()) } else { self.save_cursor(log.id).await };
+        copied.and(saved).map(|()| sender.publisher().cloned())
     }
 
     async fn ask(&self, node: &Option<Remote>, request: Request) -> Result<Option<Reply>, Error> {
@@ -72,7 +88,8 @@ impl<Rt: Runtime> Push<Rt> {
         let name = ChannelName::new(&name).map_err(|error| Error::from(error).about(&name))?;
         let to = Target { remote: self.hub.clone(), name: name.clone() };
         let mut builder = SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string())
-            .settings(self.options.settings.clone());
+            .settings(self.options.settings.clone())
+            .in_push(self.memory.clone());
         if let Some(content) = content {
             builder = builder.sending(Wanted { content, trust: false });
         }
@@ -86,14 +103,14 @@ impl<Rt: Runtime> Push<Rt> {
         Lane::open_sender(builder, log.id).await
     }
 
-    async fn copy_records(&self, log: &LogInfo, sender: &Sender) -> Result<(), Error> {
-        let mut lane = self.resume(log, sender).await?;
+    async fn copy_records(&self, log: &LogInfo, mut lane: Lane) -> Result<(), Error> {
         let from = Target { remote: self.source.clone(), name: log.name.clone() };
         // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap.
         let builder = ReceiverBuilder::new(Arc::clone(&self.runtime), &from.to_string())
             .from(lane.position().map_or(Start::ZERO, Start::Resume))
             .follow(self.options.follows)
             .wait(false);
+        let builder = if self.source.is_none() { builder.window(LOCAL_WINDOW) } else { builder };
         let mut receiver =
             self.options.patience.into_iter().fold(builder, ReceiverBuilder::give_up_after).opened().await?;
         loop {
@@ -111,10 +128,16 @@ impl<Rt: Runtime> Push<Rt> {
                 }
             }
         }
-        sender.flush().await
+        lane.sender().flush().await
     }
 
-    async fn resume(&self, log: &LogInfo, sender: &Sender) -> Result<Lane, Error> {
+    async fn resume(
+        &self,
+        log: &LogInfo,
+        sender: &Sender,
+        cursor: Option<Position>,
+        is_loss_told: &mut bool,
+    ) -> Result<Lane, Error> {
         let other_records = |text: String| Error::new(ErrorKind::Exists, text).of(sender.name());
         let lane = Lane::resume(sender.clone(), log.id, other_records).await?;
         if lane.position().is_none() && !self.options.appends && has_records(sender).await? {
@@ -122,14 +145,44 @@ impl<Rt: Runtime> Push<Rt> {
                 "it has other records already, of another sender or an earlier disk".into(),
             ));
         }
+        // A channel that was copied back from a backup has lost its producers. Only the cursor tells that from a new disk here.
+        if lane.follows_others() {
+            let found =
+                "it has records that this push does not know, as after a restore of this channel alone";
+            if let (Some(name), Some(_)) = (&self.cursor, cursor) {
+                // There it holds back what the hub may lack, and still shows that records were pushed.
+                self.reset_cursor(log, Offset(1)).await;
+                return Err(other_records(format!(
+                    "{found}; to push {} again, delete this copy, or the cursor {name}",
+                    log.name
+                )));
+            }
+            self.report(other_records(format!(
+                "{found} or with a new disk here; all of {} follows them, so some may be there twice",
+                log.name
+            )));
+        }
+        let before = lock(&self.progress).begin(log, lane.trail()).or(cursor);
+        let [before, now] = [before, lane.position()]
+            .map(|at| at.filter(|at| at.offset.0 > 0).map(|at| (at.epoch, at.offset)));
+        if !std::mem::take(is_loss_told) && now < before {
+            self.report(lost_at_hub(sender.name()));
+        }
+        // Retention must keep what the hub has lost.
+        self.tolerate(self.save_cursor(log.id).await);
         Ok(lane)
     }
 
     /// Reports each outage of the hub once. It never returns, because the lane tells why a sender has ended.
     async fn report_outages(&self, sender: &Sender) {
-        let mut is_lost = false;
+        let (mut is_lost, mut reported_at) = (false, None);
+        let durable = || sender.publisher().map(Publisher::durable_sequence);
         while let Some(event) = sender.next_event().await {
             match event {
+                // A hub that is full answers each probe, and then refuses it.
+                Event::Lost { why, .. }
+                    if why.kind() == ErrorKind::DiskFull
+                        && std::mem::replace(&mut reported_at, durable()) == durable() => {}
                 Event::Lost { why, .. } if !std::mem::replace(&mut is_lost, true) => {
                     let hub = self.hub.as_ref().map(|hub| format!("{hub}: ")).unwrap_or_default();
                     self.report(Error::new(ErrorKind::Unreachable, format!("{hub}{why}; retrying")));
@@ -142,7 +195,12 @@ impl<Rt: Runtime> Push<Rt> {
     }
 }
 
-fn is_deleted(error: &Error) -> bool {
+pub(super) fn lost_at_hub(copy: &ChannelName) -> Error {
+    let text = "the hub has lost records, as after a restore or with a new disk; those that are still here are sent again";
+    Error::new(ErrorKind::Config, text).of(copy).with_cause(Some(ErrorCause::RecordsLost))
+}
+
+pub(super) fn is_deleted(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Deleted | ErrorKind::OtherLog)
 }
 

@@ -1,6 +1,9 @@
 //! Pushes all channels that match a pattern to a hub. [`run`] decides which logs are copied now, and [`log`] runs the lane of one.
+//! [`progress`] keeps the cursors, and [`finished`] the logs that have ended.
 
+mod finished;
 mod log;
+mod progress;
 mod run;
 
 use std::fmt;
@@ -8,14 +11,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use netchan_proto::{Pattern, Settings};
+use netchan_proto::{CursorName, Pattern, Settings};
 
+use self::progress::Progress;
 use crate::api::time_limit::RunInTime;
+use crate::client::publisher::MemoryBudget;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
 use crate::target::{Remote, parse_pattern, parse_prefix};
 use crate::wake::lock;
+
+/// The unacknowledged records of all channels, beyond 64 KiB for each. One channel gets up to half of it.
+const MEMORY: usize = 16 << 20;
 
 type Listener = Box<dyn FnMut(Error) + Send>;
 
@@ -54,28 +62,44 @@ pub struct PushBuilder<Rt: Runtime> {
 struct Options {
     follows: bool,
     appends: bool,
+    cursor: Option<String>,
     patience: Option<Duration>,
     settings: Settings,
 }
 
 impl<Rt: Runtime> PushBuilder<Rt> {
     pub(crate) fn new(runtime: Arc<NodeRuntime<Rt>>, from: &str, to: &str) -> PushBuilder<Rt> {
-        let options = Options { follows: true, appends: true, patience: None, settings: Settings::default() };
+        let options = Options {
+            follows: true,
+            appends: true,
+            cursor: None,
+            patience: None,
+            settings: Settings::default(),
+        };
         let on_error = Box::new(|error| tracing::warn!(%error, "the push goes on after an error"));
         PushBuilder { runtime, from: from.to_owned(), to: to.to_owned(), options, on_error }
     }
 
-    /// Sets whether it goes on with new records and channels (the default), up to 1,024 channels with a connection each. Otherwise it
+    /// Sets whether it goes on with new records and channels (the default), up to 1,024 channels at a time. Otherwise it
     /// ends once the present records are durable on the hub.
     pub fn follow(mut self, follow: bool) -> PushBuilder<Rt> {
         self.options.follows = follow;
         self
     }
 
-    /// Sets whether a new copy may follow other records on the hub (the default). Otherwise its channel fails with [`ErrorKind::Exists`], and
+    /// Sets whether a new copy may follow other records on the hub (the default), with a warning. Otherwise its channel fails with [`ErrorKind::Exists`], and
     /// the token needs the right to read.
     pub fn append(mut self, append: bool) -> PushBuilder<Rt> {
         self.options.appends = append;
+        self
+    }
+
+    /// Shows in a cursor of each channel how far its records are durable on the hub. [`Retention::hold_cursors`](netchan_store::Retention::hold_cursors) then keeps
+    /// the others, and [`Node::retire`](crate::Node::retire) can wait for them. The cursor does not decide where the push continues.
+    ///
+    /// A channel whose copy was replaced by other records then stops with [`ErrorKind::Exists`], until that copy or the cursor is deleted.
+    pub fn cursor(mut self, name: impl AsRef<str>) -> PushBuilder<Rt> {
+        self.options.cursor = Some(name.as_ref().to_owned());
         self
     }
 
@@ -94,8 +118,10 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     /// Passes the errors after which the push goes on to `listener`, instead of logging them as warnings:
     ///
     /// - [`ErrorKind::Gap`], [`ErrorKind::Truncated`] and [`ErrorKind::Deleted`] tell of records that the source no longer has.
-    /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage.
-    /// - Any other error has stopped one channel. A push that follows tries that again every five seconds.
+    /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage, or while the hub is full.
+    /// - The cause [`RecordsLost`](crate::ErrorCause::RecordsLost) tells that the hub has lost records. They are sent again.
+    /// - [`ErrorKind::Exists`] may only warn that a new copy follows other records.
+    /// - Any other error has stopped one channel, or the cursors. A push that follows tries again, at least once a minute.
     pub fn on_error(self, listener: impl FnMut(Error) + Send + 'static) -> PushBuilder<Rt> {
         PushBuilder { on_error: Box::new(listener), ..self }
     }
@@ -120,7 +146,22 @@ impl<Rt: Runtime> PushBuilder<Rt> {
             runtime.require_port(&from).await?;
             runtime.require_port(&to).await?;
             let (on_error, sent) = (Mutex::new(on_error), AtomicU64::new(0));
-            run::run(Arc::new(Push { runtime, source, pattern, hub, prefix, options, on_error, sent })).await
+            let cursor = options.cursor.as_deref().map(CursorName::new).transpose()?;
+            let (memory, progress) = (MemoryBudget::new(MEMORY), Mutex::default());
+            run::run(Arc::new(Push {
+                runtime,
+                source,
+                pattern,
+                hub,
+                prefix,
+                cursor,
+                options,
+                on_error,
+                sent,
+                memory,
+                progress,
+            }))
+            .await
         })
     }
 }
@@ -132,9 +173,12 @@ struct Push<Rt: Runtime> {
     pattern: Pattern,
     hub: Option<Remote>,
     prefix: String,
+    cursor: Option<CursorName>,
     options: Options,
     on_error: Mutex<Listener>,
     sent: AtomicU64,
+    memory: MemoryBudget,
+    progress: Mutex<Progress>,
 }
 
 impl<Rt: Runtime> Push<Rt> {

@@ -10,33 +10,41 @@ use std::time::Duration;
 use netchan_proto::{Instant, LogId, LogInfo, Offset};
 
 use super::Push;
+use super::finished::Finished;
+use super::log::lost_at_hub;
+use crate::client::publisher::Publisher;
 use crate::driver::{BoxFuture, Runtime};
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::target::{Names, meant_by};
+use crate::wake::lock;
 
 /// The pause between two looks for new channels. Only a channel's first record waits for it.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before a push that follows tries a failed channel again. Each attempt dials the hub, and most causes need a person.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// The first and the longest pause before a push that follows tries a failed channel again. Most causes need a person.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 /// The pause before the same error of a channel is reported again, so that the attempts do not fill a device's log.
 const REPORT_PAUSE: Duration = Duration::from_secs(600);
-/// Logs that a push follows at the same time. Each keeps its place and its connection until it is sealed or deleted.
+/// Logs that a push follows at the same time. Each keeps its place until it is sealed or deleted.
 const MAX_FOLLOWED: usize = 1024;
 /// Logs that are copied at the same time otherwise. Few are enough, since each copy ends and makes room for the next.
 const MAX_AT_ONCE: usize = 32;
 
 pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> {
-    let listing: BoxFuture<_> = Box::pin(list(Arc::clone(&push)));
+    let listing: BoxFuture<_> = Box::pin(list(Arc::clone(&push), BTreeSet::new()));
     let mut copies = Copies {
         push,
         listing: Some(listing),
         known: BTreeSet::new(),
         waiting: VecDeque::new(),
         running: Vec::new(),
+        finished: Finished::default(),
         failure: None,
     };
     poll_fn(|cx| copies.poll(cx)).await
 }
+
+/// A log that has ended and its sender, unless it was not copied at all.
+type Copied = Result<Option<(LogInfo, Publisher)>, Error>;
 
 struct Copies<Rt: Runtime> {
     push: Arc<Push<Rt>>,
@@ -45,7 +53,8 @@ struct Copies<Rt: Runtime> {
     /// The logs of the last list that wait, run or are done.
     known: BTreeSet<LogId>,
     waiting: VecDeque<LogInfo>,
-    running: Vec<BoxFuture<Result<(), Error>>>,
+    running: Vec<BoxFuture<Copied>>,
+    finished: Finished,
     /// The first error of a channel.
     failure: Option<Error>,
 }
@@ -73,7 +82,8 @@ impl<Rt: Runtime> Copies<Rt> {
                 Err(error) if ends_all(&self.push, &error) => return Poll::Ready(Err(error)),
                 Err(error) if self.failure.is_some() => self.push.report(error),
                 Err(error) => self.failure = Some(error),
-                Ok(()) => {}
+                Ok(Some((log, sender))) if self.push.options.follows => self.finished.add(log, sender),
+                Ok(_) => {}
             }
         }
         if self.listing.is_some() || !self.running.is_empty() {
@@ -83,9 +93,7 @@ impl<Rt: Runtime> Copies<Rt> {
     }
 
     /// Queues the new logs of a list, and asks for the next one.
-    fn add(&mut self, mut logs: Vec<LogInfo>) {
-        // The codec of a log is certain only with its first record.
-        logs.retain(|log| log.next > Offset::ZERO);
+    fn add(&mut self, logs: Vec<LogInfo>) {
         let earlier = std::mem::replace(&mut self.known, logs.iter().map(|log| log.id).collect());
         let (push, before) = (Arc::clone(&self.push), self.waiting.len());
         self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id)));
@@ -102,15 +110,20 @@ impl<Rt: Runtime> Copies<Rt> {
                 );
                 push.report(Error::new(ErrorKind::Full, text).of(&push.pattern));
             }
+            self.waiting.extend(self.finished.take_due(&self.known, push.runtime.now()));
+            lock(&push.progress).retain(&self.known);
+            let known = self.known.clone();
             self.listing = Some(Box::pin(async move {
                 push.runtime.pause(INTERVAL).await;
-                list(push).await
+                push.save_cursors().await;
+                list(push, known).await
             }));
         }
     }
 }
 
-async fn list<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<Vec<LogInfo>, Error> {
+/// Lists the logs to copy. New ones get their cursors at once, since their lanes may have to wait.
+async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Result<Vec<LogInfo>, Error> {
     let names = Names::Prefix(Names::Pattern(push.pattern.clone()).prefix());
     let mut logs =
         push.patiently(|| Arc::clone(&push.runtime).channels(names.clone(), push.source.clone())).await?;
@@ -119,15 +132,32 @@ async fn list<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<Vec<LogInfo>, Error> {
     if logs.is_empty() && !push.options.follows {
         return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
     }
+    // The codec of a log is certain only with its first record.
+    logs.retain(|log| log.next > Offset::ZERO);
+    for log in logs.iter().filter(|log| !known.contains(&log.id)) {
+        push.open_cursor(log).await;
+    }
     Ok(logs)
 }
 
 /// Copies a log until it ends, or another attempt is of no use.
-async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) -> Result<(), Error> {
+async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) -> Copied {
     let mut reported: Option<(ErrorKind, Instant)> = None;
+    let ([shortest, longest], mut pause, mut is_loss_told) = (RETRY_PAUSES, Duration::ZERO, false);
     loop {
-        let Err(error) = push.copy(&log).await else { return Ok(()) };
-        let pause = match error.kind() {
+        let began = push.runtime.now();
+        let error = match push.copy(&log, &mut is_loss_told).await {
+            Ok(sender) => return Ok(sender.map(|sender| (log, sender))),
+            Err(error) => error,
+        };
+        is_loss_told |= error.kind() == ErrorKind::Deleted;
+        pause = match error.kind() {
+            kind if kind == ErrorKind::OtherLog || error.why() == Some(ErrorCause::RecordsLost) => {
+                if !std::mem::replace(&mut is_loss_told, true) {
+                    push.report(lost_at_hub(error.channel().unwrap_or(&log.name)));
+                }
+                INTERVAL
+            }
             _ if ends_all(&push, &error) => return Err(error),
             // The last push before the end may run beside one that follows, and goes first.
             ErrorKind::Superseded if !push.options.follows => INTERVAL,
@@ -138,7 +168,7 @@ async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) ->
                     reported = Some((kind, now));
                     push.report(error);
                 }
-                RETRY_PAUSE
+                if now.since(began) > longest { shortest } else { (pause * 2).clamp(shortest, longest) }
             }
         };
         push.runtime.pause(pause).await;

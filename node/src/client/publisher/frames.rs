@@ -1,46 +1,37 @@
-//! The driven half of a publisher: frames, and failures of its stream and its connection.
-//!
-//! Tells the queue and the program what the publication makes of them.
+//! The frames of a publisher's stream and requests. Tells the queue and the program what the publication makes of them.
 
 use std::ops::Range;
 
 use netchan_proto::client::{ClientError, PublisherEvent};
-use netchan_proto::conn::{ConnectionError, Event as Frame};
+use netchan_proto::conn::Event as Frame;
 use netchan_proto::wire::{PublishOpened, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant};
 use netchan_store::AppendError;
 
-use super::driver::PublisherCore;
 use super::queue::{Producer, ReplyValue, RequestKind, closed};
+use super::stream::PublisherStream;
 use crate::client::failure::client_error;
+use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::machine::{connection_error, is_final};
 
-impl PublisherCore {
-    /// Handles one frame of the connection. `false`: there is none.
-    pub(super) fn take_frame(&mut self, now: Instant) -> bool {
-        match self.reconnect.poll_frame(now) {
-            Some(Ok(frame)) => self.on_frame(frame, now),
-            Some(Err(error)) => self.on_failure(&error, now),
-            None => return false,
+impl PublisherStream {
+    /// # Errors
+    /// The connection has failed, or the stream has to be opened again. The link decides what follows.
+    pub(super) fn on_frame(
+        &mut self,
+        frame: Frame,
+        reconnect: &mut Reconnect,
+        now: Instant,
+    ) -> Result<(), ClientError> {
+        self.ready.set();
+        if !matches!(&frame, Frame::StreamError(_, error) if error.code == ErrorCode::GOING_AWAY) {
+            self.patience.on_served();
         }
-        true
-    }
-
-    fn on_frame(&mut self, frame: Frame, now: Instant) {
         match frame {
-            Frame::Ready(peer) => {
-                if let Err(why) = self.chosen.check_peer(peer.node, &self.queue.name) {
-                    return self.reconnect.restart(why, now);
-                }
-                self.queue.events.push(Event::Connected { node: peer.node });
-                self.pass_on(frame, now);
-            }
-            Frame::GoAway(go_away) => self.queue.events.push(Event::GoingAway { drain: go_away.drain }),
             Frame::StreamError(id, error) if self.publication.stream_id() != Some(id) => {
                 let error = Error::refusal(error.code, error.at, &error.text, &self.queue.name);
-                self.on_reply(id, Err(self.reconnect.name_peer(error)));
+                self.on_reply(id, Err(error.with_peer(self.peer)));
             }
             Frame::Reply(id, Reply::Stat(info)) => self.on_reply(id, Ok(ReplyValue::Info(Box::new(info)))),
             Frame::Reply(id, Reply::Done(done)) => {
@@ -50,38 +41,46 @@ impl PublisherCore {
                 });
                 self.on_reply(id, reply);
             }
-            frame => self.pass_on(frame, now),
+            frame => return self.pass_on(frame, reconnect, now).or_else(|error| self.on_error(error)),
         }
+        Ok(())
     }
 
-    fn pass_on(&mut self, frame: Frame, now: Instant) {
-        match self.publication.on_frame(frame, self.queue.next_sequence(), &mut self.reconnect, now) {
-            Ok(Some(PublisherEvent::Opened { opened, lost })) => self.on_opened(opened, lost),
-            Ok(Some(PublisherEvent::Acknowledged(ack))) => self.queue.acknowledge(&ack),
-            Ok(Some(PublisherEvent::Closed)) => self.finish(closed(&self.queue.name)),
-            Ok(Some(PublisherEvent::Noted { next })) => self.queue.on_append_reply(Ok(next)),
-            Ok(Some(PublisherEvent::Conflict { next })) => {
+    fn pass_on(&mut self, frame: Frame, reconnect: &mut Reconnect, now: Instant) -> Result<(), ClientError> {
+        let event = self.publication.on_frame(frame, self.queue.next_sequence(), reconnect, now)?;
+        let Some(event) = event else { return Ok(()) };
+        if !matches!(event, PublisherEvent::Opened { .. }) || self.is_drained() {
+            self.mark_progress();
+        }
+        match event {
+            PublisherEvent::Opened { opened, lost } => self.on_opened(opened, lost, reconnect),
+            PublisherEvent::Acknowledged(ack) => self.queue.acknowledge(&ack),
+            PublisherEvent::Closed => self.finish(closed(&self.queue.name)),
+            PublisherEvent::Noted { next } => self.queue.on_append_reply(Ok(next)),
+            PublisherEvent::Conflict { next } => {
                 self.queue
                     .on_append_reply(Err(Error::from(AppendError::Conflict { next }).of(&self.queue.name)));
             }
-            Ok(_) => {}
-            Err(error) => self.on_error(&error, now),
+            _ => {}
         }
         let freed = self.publication.take_freed();
         if freed > 0 {
             self.queue.release(freed);
+            self.speed.on_acknowledged(freed, now);
         }
+        Ok(())
     }
 
-    fn on_opened(&mut self, opened: PublishOpened, lost: Option<Range<u64>>) {
-        let PublishOpened { log, durability, next_sequence, note, .. } = opened;
-        self.queue.events.push(if self.was_opened {
-            Event::Resumed { at: next_sequence }
-        } else {
-            Event::Opened { log, durability }
-        });
-        self.was_opened = true;
-        self.queue.set_serves_appends(self.reconnect.connection().is_some_and(|it| it.peer_serves().appends));
+    fn on_opened(&mut self, opened: PublishOpened, lost: Option<Range<u64>>, reconnect: &mut Reconnect) {
+        let PublishOpened { log, durability, next_sequence, note, known, .. } = opened;
+        let has_moved = std::mem::take(&mut self.is_moving);
+        if !std::mem::replace(&mut self.was_opened, true) {
+            self.queue.events.push(Event::Opened { log, durability });
+            self.queue.set_first_end(known.map(|known| known.end));
+        } else if !has_moved {
+            self.queue.events.push(Event::Resumed { at: next_sequence });
+        }
+        self.queue.set_serves_appends(reconnect.connection().is_some_and(|it| it.peer_serves().appends));
         self.queue.begin(Producer { id: self.queue.producer, next_sequence, note });
         if let Some(lost) = lost {
             self.queue.events.push(Event::RolledBack { from: lost.start, to: lost.end });
@@ -110,34 +109,21 @@ impl PublisherCore {
         request.reply.send(reply);
     }
 
-    pub(super) fn on_error(&mut self, error: &ClientError, now: Instant) {
-        let why = client_error(error, &self.queue.name);
-        if let (ClientError::Refused(error), ErrorKind::DiskFull) = (error, why.kind()) {
+    fn on_error(&mut self, error: ClientError) -> Result<(), ClientError> {
+        let why = client_error(&error, &self.queue.name);
+        if let (ClientError::Refused(error), ErrorKind::DiskFull) = (&error, why.kind()) {
             self.queue.set_shortage(&error.text);
         }
-        match error {
-            ClientError::Connection(error) => self.on_failure(error, now),
+        match &error {
+            ClientError::Connection(_) => return Err(error),
             ClientError::Refused(error) if error.code == ErrorCode::SEALED && self.is_drained() => {
                 // No record is lost. The publisher stays for requests.
                 self.is_sealed = true;
                 self.queue.set_refusal(Some(why));
             }
-            _ if error.is_retryable() => {
-                self.forget_connection();
-                self.reconnect.restart(why, now);
-            }
+            _ if error.is_retryable() => return Err(error),
             _ => self.finish(why),
         }
-    }
-
-    /// The connection failed.
-    pub(super) fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        self.forget_connection();
-        let why = connection_error(error, &self.queue.name);
-        if is_final(error) {
-            self.finish(why);
-        } else {
-            self.reconnect.fail(why, now);
-        }
+        Ok(())
     }
 }

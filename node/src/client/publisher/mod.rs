@@ -1,7 +1,7 @@
 //! A publisher: sends records to a channel of another node, over as many connections as it takes.
 //!
 //! It has two halves. [`Publisher`] is for senders: it puts records into batches, and knows which are acknowledged.
-//! [`PublisherCore`] is driven by one task: it sends the batches, keeps them until they are acknowledged, and sends them again
+//! The task of a link drives [`PublisherStream`]: it sends the batches, keeps them until they are acknowledged, and sends them again
 //! after a loss. The node recognises repeated records by their sequence numbers. `queue` connects the two, with one lock that is
 //! held for a short time. A batch is closed when it is full or when the driver takes it, so batches grow under load, without a
 //! timer. The state machines of both halves are those of [`netchan_proto::client::Publisher`].
@@ -11,21 +11,27 @@
 //! | `options` | what to publish to, and how |
 //! | `handle` | the half for senders |
 //! | `queue`, `waiters` | records that are not acknowledged, and the tasks that wait for them |
-//! | `driver` | the driven half: what to send next |
-//! | `frames` | the driven half: frames and failures |
+//! | `stream`, `frames`, `patience` | the driven half: its stream and requests, their frames, and when it gives up |
+//! | `link` | the connection, which publishers to one node share |
+//! | `driver` | a link with one publisher, for programs that drive it themselves |
 
 mod driver;
 mod frames;
 mod handle;
+mod link;
 #[cfg(all(test, loom))]
 mod models;
 mod options;
+mod patience;
 mod queue;
+mod stream;
 mod waiters;
 
 pub use self::driver::PublisherCore;
 pub use self::handle::{Publisher, Reached};
+pub(crate) use self::link::{Link, Pool};
 pub use self::options::PublisherOptions;
 pub use self::queue::Producer;
-pub(crate) use self::queue::{Refused, SendQueue};
+pub(crate) use self::queue::{MemoryBudget, Refused, SendQueue};
+pub(crate) use self::stream::PublisherStream;
 pub(crate) use self::waiters::Ticket;

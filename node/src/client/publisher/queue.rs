@@ -4,6 +4,7 @@
 //! one lock, which is never held while a waker is called. It knows no connection.
 
 mod appends;
+mod budget;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,6 +18,8 @@ use netchan_proto::wire::{AckLevel, Note, PublishAck};
 use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId, RecordRef};
 
 use self::appends::Undecided;
+use self::budget::Loan;
+pub(crate) use self::budget::MemoryBudget;
 use super::waiters::{Ticket, Waiters};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Events, Source};
@@ -85,6 +88,8 @@ struct AckedRange {
 #[derive(Debug, Default)]
 struct State {
     outbox: Outbox,
+    /// Set if it shares its memory with other queues.
+    loan: Option<Loan>,
     /// The first sequence that is not written, and the first that is not durable.
     written: u64,
     durable: u64,
@@ -98,6 +103,7 @@ struct State {
     shortage: Option<(Arc<str>, u64)>,
     /// From the first PUBLISH_OPENED.
     producer: Option<Producer>,
+    first_end: Option<Offset>,
     /// The node of the last connection supports atomic appends.
     serves_appends: bool,
     /// Set while the outbox has an undecided append.
@@ -174,7 +180,7 @@ impl SendQueue {
             state.tell_end();
             return Err(Refused::Never(error));
         }
-        let Some(sequence) = state.outbox.push(record) else {
+        let Some(sequence) = state.outbox.push(record).or_else(|| state.push_on_loan(record)) else {
             if let Some((ticket, waker)) = waiting {
                 state.waiting_room.wait(0, ticket, waker);
             }
@@ -184,6 +190,17 @@ impl SendQueue {
         drop(state);
         wake_one(driver);
         Ok(sequence)
+    }
+
+    /// Takes its memory from `budget`, instead of having a limit of its own.
+    pub(crate) fn share(&self, budget: MemoryBudget) {
+        let state = &mut *lock(&self.state);
+        state.loan = Some(Loan::new(budget, &mut state.outbox));
+    }
+
+    /// The end of the channel when publishing began, if the node has told it.
+    pub(crate) fn first_end(&self) -> Option<Offset> {
+        lock(&self.state).first_end
     }
 
     /// Whether no records are accepted now.
@@ -415,8 +432,12 @@ impl SendQueue {
         lock(&self.state).outbox.is_empty()
     }
 
-    pub(super) fn take_requests(&self, requests: &mut Vec<ChannelRequest>) {
-        requests.append(&mut lock(&self.state).requests);
+    pub(super) fn set_first_end(&self, end: Option<Offset>) {
+        lock(&self.state).first_end = end;
+    }
+
+    pub(super) fn take_requests(&self) -> Vec<ChannelRequest> {
+        std::mem::take(&mut lock(&self.state).requests)
     }
 
     /// Whether the stream can be closed: no more records will come, and no task waits for records to become durable that the node
@@ -447,7 +468,7 @@ impl SendQueue {
     }
 
     /// The first sequence that is not known to be durable.
-    pub(super) fn durable(&self) -> u64 {
+    pub(crate) fn durable(&self) -> u64 {
         lock(&self.state).durable
     }
 
@@ -515,7 +536,9 @@ impl SendQueue {
     /// Batches of `bytes` are acknowledged.
     pub(super) fn release(&self, bytes: usize) {
         let mut state = lock(&self.state);
-        state.outbox.release(bytes);
+        let State { outbox, loan, .. } = &mut *state;
+        outbox.release(bytes);
+        loan.iter_mut().for_each(|loan| loan.shrink(outbox));
         let mut woken = Vec::new();
         // Sooner, senders would be woken for one record each. Later, the free room would be missing from a long round trip.
         if state.outbox.bytes() <= self.limit - self.limit / 16 {
@@ -565,6 +588,7 @@ impl SendQueue {
         state.refusal = Some(why.clone());
         state.ended = Some(why.clone());
         state.outbox.clear();
+        state.loan = None;
         let (requests, undecided) = (std::mem::take(&mut state.requests), state.undecided.take());
         if undecided.is_some() || !requests.is_empty() {
             state.tell_end();
@@ -595,6 +619,16 @@ impl Drop for SendQueue {
 }
 
 impl State {
+    #[cold]
+    fn push_on_loan(&mut self, record: &RecordRef<'_>) -> Option<u64> {
+        while self.loan.as_mut()?.grow(&mut self.outbox) {
+            if let Some(sequence) = self.outbox.push(record) {
+                return Some(sequence);
+            }
+        }
+        None
+    }
+
     /// Why the publisher has ended, for the program.
     fn tell_end(&mut self) -> Option<Error> {
         self.ended.clone().inspect(|_| self.untold = None)

@@ -19,7 +19,7 @@ pub struct Limits {
     /// Connections at once from one address. Default 2048.
     pub per_address: usize,
     /// Bytes that connections hold, beyond 8 KiB each: their streams, what was received and is not in a log yet, and what
-    /// was read for them and is not sent yet. One batch larger than any window may come on top. Default 16 MiB.
+    /// was read for them and is not sent yet. Batches larger than any window may add 16 MiB. Default 16 MiB.
     pub memory: usize,
     /// Disk jobs that run for peers at once. Each runs on a thread that keeps some memory. Default 8.
     pub jobs: usize,

@@ -16,6 +16,7 @@
 //! An idle connection holds no memory that counts here; the number of connections is limited instead.
 
 mod connections;
+mod large;
 mod limits;
 #[cfg(all(test, loom))]
 mod models;
@@ -31,6 +32,8 @@ use netchan_store::BufferPool;
 
 use self::connections::ConnectionSlots;
 pub(crate) use self::connections::{ConnectionPermit, Rejected, TOO_MANY_HANDSHAKES};
+pub(crate) use self::large::LargeBatchPermit;
+use self::large::LargeBatches;
 pub use self::limits::Limits;
 pub(crate) use self::streams::StreamPermit;
 pub(crate) use self::wait_queue::Waiter;
@@ -53,7 +56,7 @@ pub(crate) struct Budget(Arc<Inner>);
 struct Inner {
     limits: Limits,
     connections: ConnectionSlots,
-    /// Bytes that are reserved, without those of the large batch.
+    /// Bytes that are reserved, without those of large batches.
     bytes: AtomicUsize,
     buffers: BufferPool,
     /// Bytes of connections that are being closed, and still have their last frames to write.
@@ -66,8 +69,7 @@ struct Inner {
     /// Jobs that apply a filter.
     filter_jobs: AtomicUsize,
     large_filter: Mutex<()>,
-    /// Bytes of the large batch; 0 if there is none.
-    large_batch: AtomicUsize,
+    large: Mutex<LargeBatches>,
     job_queue: WaitQueue,
     large_batch_queue: WaitQueue,
     filter_job_queue: WaitQueue,
@@ -86,7 +88,7 @@ impl Budget {
             jobs: AtomicUsize::new(0),
             filter_jobs: AtomicUsize::new(0),
             large_filter: Mutex::new(()),
-            large_batch: AtomicUsize::new(0),
+            large: Mutex::default(),
             job_queue: WaitQueue::new(Resource::Job),
             large_batch_queue: WaitQueue::new(Resource::LargeBatch),
             filter_job_queue: WaitQueue::new(Resource::FilterJob),
@@ -109,9 +111,9 @@ impl Budget {
 
     // ---- memory ----
 
-    /// Bytes that are held, including the large batch.
+    /// Bytes that are held, including large batches.
     pub(crate) fn held(&self) -> usize {
-        self.shared() + self.0.large_batch.load(Ordering::Relaxed)
+        self.shared() + lock(&self.0.large).bytes
     }
 
     fn shared(&self) -> usize {
@@ -197,27 +199,6 @@ impl Budget {
         lock(&self.0.large_filter)
     }
 
-    // ---- the large batch ----
-
-    /// A permit to receive a batch of `bytes`, larger than any window. `None`: `waiter` is woken when it is free.
-    pub(crate) fn take_large(&self, bytes: usize, waiter: &Arc<Waiter>) -> Option<LargeBatchPermit> {
-        let bytes = bytes.max(1);
-        let take = || {
-            let was_free = self.0.large_batch.compare_exchange(0, bytes, Ordering::AcqRel, Ordering::Acquire);
-            was_free.is_ok().then(|| LargeBatchPermit { budget: self.clone(), bytes })
-        };
-        let taken = take().or_else(|| {
-            self.0.large_batch_queue.join(waiter);
-            take()
-        });
-        taken.inspect(|_| self.0.large_batch_queue.leave(waiter))
-    }
-
-    /// Whether a connection waits for the permit to receive a large batch.
-    pub(crate) fn is_large_wanted(&self) -> bool {
-        self.0.large_batch_queue.has_waiters()
-    }
-
     // ---- waiters that are gone ----
 
     /// Removes `waiter` from all queues. If it was woken and has not looked yet, the next waiter is woken in its place.
@@ -236,7 +217,7 @@ impl Budget {
     /// As [`leave`](Self::leave), only for the large batch.
     pub(crate) fn leave_large(&self, waiter: &Arc<Waiter>) {
         self.0.large_batch_queue.leave(waiter);
-        if self.0.large_batch.load(Ordering::Acquire) == 0 {
+        if lock(&self.0.large).bytes == 0 {
             self.0.large_batch_queue.wake_next();
         }
     }
@@ -335,28 +316,6 @@ impl Drop for FilterPermit {
         let inner = &self.0.0;
         inner.filter_jobs.fetch_sub(1, Ordering::AcqRel);
         inner.filter_job_queue.wake_next();
-    }
-}
-
-/// Permission to receive a batch larger than any window.
-#[derive(Debug)]
-pub(crate) struct LargeBatchPermit {
-    budget: Budget,
-    bytes: usize,
-}
-
-impl LargeBatchPermit {
-    /// Bytes that are counted for the batch.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-}
-
-impl Drop for LargeBatchPermit {
-    fn drop(&mut self) {
-        let inner = &self.budget.0;
-        inner.large_batch.store(0, Ordering::Release);
-        inner.large_batch_queue.wake_next();
     }
 }
 
@@ -463,12 +422,12 @@ mod tests {
         assert!(budget.take_job(&b).is_none());
         drop(jobs);
         assert!(budget.take_job(&b).is_some());
-        let large = budget.take_large(1000, &a).unwrap();
+        let large = budget.take_large(1000, true, &a).unwrap();
         assert_eq!(budget.held(), 1000);
-        assert!(budget.take_large(1, &b).is_none() && budget.is_large_wanted());
+        assert!(budget.take_large(1, true, &b).is_none() && budget.is_large_wanted());
         drop(large);
         assert!(!budget.is_large_wanted(), "it was woken");
-        assert!(budget.take_large(1, &b).is_some());
+        assert!(budget.take_large(1, true, &b).is_some());
         assert_eq!(budget.held(), 0);
     }
 

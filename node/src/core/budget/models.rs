@@ -58,8 +58,8 @@ fn every_waiter_gets_the_large_batch_permit() {
     model(2, || {
         let budget = Budget::new(Limits::default());
         let gone = Waiter::new(&Arc::new(DriverWaker::default()));
-        let held = budget.take_large(1, &gone).unwrap();
-        assert!(budget.take_large(1, &gone).is_none());
+        let held = budget.take_large(1, true, &gone).unwrap();
+        assert!(budget.take_large(1, true, &gone).is_none());
         let also = budget.clone();
         thread::spawn(move || also.leave_large(&gone));
         let giving = thread::spawn(move || drop(held));
@@ -67,7 +67,7 @@ fn every_waiter_gets_the_large_batch_permit() {
         let waiter = Waiter::new(&driver);
         block_on(poll_fn(|cx| {
             driver.set(cx.waker());
-            budget.take_large(1, &waiter).map_or(Poll::Pending, |permit| Poll::Ready(drop(permit)))
+            budget.take_large(1, true, &waiter).map_or(Poll::Pending, |permit| Poll::Ready(drop(permit)))
         }));
         giving.join().unwrap();
     });

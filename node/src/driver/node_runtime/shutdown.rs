@@ -11,12 +11,10 @@ use std::time::Duration;
 use netchan_proto::Instant;
 
 use crate::client::jobs::{Closing, HoldsJobs};
-use crate::client::publisher::{PublisherCore, SendQueue};
-use crate::driver::client_driver::drive;
+use crate::client::publisher::SendQueue;
 use crate::driver::tasks::Tasks;
-use crate::driver::{Connector, NodeRuntime, Runtime, ShutdownReport};
+use crate::driver::{NodeRuntime, Runtime, ShutdownReport};
 use crate::error::Error;
-use crate::machine::Machine;
 use crate::reply::oneshot;
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -103,18 +101,20 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.stage() == Stage::Closing
     }
 
-    /// Runs a publisher in the background until it ends. A shutdown tells it to finish.
-    pub(crate) fn publish(self: &Arc<Self>, core: PublisherCore, connector: Connector<Rt::Stream>) {
-        let queue = Arc::clone(core.queue());
-        let task = drive(Arc::clone(self), core, connector, |core| core.is_over().then_some(()));
+    /// Runs the driver of a link, which a shutdown waits for while the node still serves.
+    pub(in crate::driver) fn spawn_link(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.shutdown.publishers.add(Rt::spawn(Box::pin(task)));
+    }
+
+    /// Has a publisher finish at the shutdown.
+    pub(in crate::driver) fn deliver_at_shutdown(&self, queue: &Arc<SendQueue>) {
         let mut state = lock(&self.shutdown.state);
         if state.stage != Stage::Running {
             return queue.begin_close();
         }
         queue.count_untold_in(Some(Arc::clone(&state.untold)));
         state.queues.retain(|queue| queue.strong_count() > 0);
-        state.queues.push(Arc::downgrade(&queue));
+        state.queues.push(Arc::downgrade(queue));
     }
 
     /// Has a caller finish at the shutdown.

@@ -133,6 +133,11 @@ impl<Rt: Runtime> Route<Rt> {
         matches!(self.way, Way::Node(None, _))
     }
 
+    /// The address to which all connections lead, if there is one.
+    pub(crate) fn address(&self) -> Option<&Remote> {
+        if let Way::Node(remote, None) = &self.way { remote.as_ref() } else { None }
+    }
+
     /// Returns true if the route follows the chosen log to other members.
     pub(crate) fn follows(&self) -> bool {
         matches!(self.way, Way::Node(_, Some(_)) | Way::Found(_))

@@ -37,6 +37,8 @@ pub(crate) struct Session {
     early: BytesMut,
     /// The peer is told that nothing follows.
     is_closing: bool,
+    /// The last read has brought only a part of a record.
+    pub(super) has_partial: bool,
 }
 
 impl Session {
@@ -49,6 +51,7 @@ impl Session {
             unwritten: Outbound::default(),
             early: BytesMut::new(),
             is_closing: false,
+            has_partial: false,
         }
     }
 
@@ -156,7 +159,8 @@ impl Session {
                     return Poll::Ready(Err(error));
                 }
             };
-            if into.len() > held || has_ended {
+            self.has_partial = into.len() == held && !has_ended;
+            if !self.has_partial {
                 return Poll::Ready(Ok(into.len() - held));
             }
         }

@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use netchan_proto::conn::{Outbound, Transport};
@@ -11,7 +12,7 @@ use netchan_proto::conn::{Outbound, Transport};
 use super::config::Listening;
 use super::known::Warned;
 use super::session::Session;
-use crate::driver::Runtime;
+use crate::driver::{Keepalive, Runtime};
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -92,6 +93,19 @@ impl<Rt: Runtime> TlsStream<Rt> {
     #[inline]
     pub(crate) fn take_news(&mut self) -> Option<News> {
         if self.news.is_some() { self.news.take() } else { None }
+    }
+
+    /// Returns true if encrypted bytes have arrived since the last call that cannot be decrypted yet.
+    pub(crate) fn take_partial(&mut self) -> bool {
+        let Security::Tls(session) = &mut self.security else { return false };
+        std::mem::take(&mut session.has_partial)
+    }
+
+    /// Has the system send probes only when a heartbeat of this length is overdue.
+    #[cold]
+    pub(crate) fn keep_alive_after(&self, heartbeat: Duration) {
+        let usual = Keepalive::default();
+        Rt::set_keepalive(&self.stream, Keepalive { idle: heartbeat + usual.idle, ..usual });
     }
 
     /// The listener's certificate, in DER, once the TLS handshake is complete.

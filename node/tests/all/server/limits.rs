@@ -200,10 +200,10 @@ fn many_watches_in_one_read_stay_within_the_limit() {
 
 /// NC-LIM-014
 #[test]
-fn one_large_batch_arrives_at_a_time_and_a_slow_one_is_ended() {
+fn a_large_batch_waits_for_room_and_a_stalled_one_is_ended() {
     let node = node_with_memory(64 << 20);
     let window = usize::try_from(CREDIT_WINDOW).unwrap();
-    let large = vec![9; 4 << 20];
+    let large = vec![9; 17 << 19];
     let (mut slow, mut other) = (Link::new(&node), Link::new(&node));
     let (one, two) = (slow.publish_open("one", 1), other.publish_open("two", 2));
     let (mut first, mut second) = (batch(1, 0, &[&large]), batch(2, 0, &[&large]));

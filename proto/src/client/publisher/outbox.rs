@@ -56,6 +56,11 @@ impl Outbox {
         self.bytes
     }
 
+    /// Changes the number of bytes that may be unacknowledged.
+    pub fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+    }
+
     /// Adds a [checked](RecordRef::check) record, and returns its sequence. `None` if there is no room or no sequence yet.
     #[inline]
     pub fn push(&mut self, record: &RecordRef<'_>) -> Option<u64> {

@@ -472,7 +472,7 @@ fn frames_are_accepted_exactly_where_the_table_allows_them() {
     }
     assert_eq!(
         cells,
-        states().len() * (FrameType::ALL.len() - 10),
+        states().len() * (FrameType::ALL.len() - 11),
         "each state takes or refuses each frame of a stream"
     );
 }

@@ -122,6 +122,7 @@ fn plain(debug: &str) -> String {
         .replace(", defaults: None", "")
         .replace(", known: None", "")
         .replace(", appends: false", "")
+        .replace(", codecs: []", "")
         .replace(", address: None", "")
         .replace(", binding: None", "");
     let mut out = String::new();

@@ -28,7 +28,7 @@ impl Selection {
     }
 
     /// Whether a channel that matches has jobs. A worker that took its own results for jobs would never end.
-    pub(super) fn has_jobs(&self, name: &ChannelName) -> bool {
+    pub(crate) fn has_jobs(&self, name: &ChannelName) -> bool {
         let Selection::Pattern(pattern) = self else { return true };
         if name.as_str() == retirement::CHANNEL {
             return false;

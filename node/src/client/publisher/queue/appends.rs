@@ -129,6 +129,10 @@ impl SendQueue {
         lock(&self.state).decisions
     }
 
+    pub(crate) fn serves_appends(&self) -> bool {
+        lock(&self.state).serves_appends
+    }
+
     pub(crate) fn set_serves_appends(&self, serves: bool) {
         lock(&self.state).serves_appends = serves;
     }

@@ -1,6 +1,7 @@
 //! Frames of a publisher's stream: the point at which to continue, acknowledgements, and errors.
 
 use super::{OpenedChannel, Outgoing, Publication, Stream, Written};
+use crate::client::error::is_refusal_of_data;
 use crate::client::{ClientError, PublisherEvent, Reconnect};
 use crate::conn::{Connection, ConnectionError, Event};
 use crate::wire::{AckLevel, ErrorFrame, PublishAck, PublishNote, PublishOpened};
@@ -22,8 +23,7 @@ impl Publication {
         let stream = self.stream_id();
         match frame {
             Event::Ready(_) => {
-                let id = connection.publish_open(&self.open).ok();
-                self.stream = id.map(|id| Stream { id, is_opened: false, is_closing: false });
+                self.open(connection);
                 Ok(None)
             }
             Event::PublishOpened(id, opened) if stream == Some(id) => {
@@ -197,7 +197,10 @@ impl Publication {
     fn drop_first(&mut self, count: usize) {
         self.sent = self.sent.saturating_sub(count);
         for item in self.outgoing.drain(..count) {
-            self.freed += item.batch().map_or(0, |batch| batch.cost);
+            if let Some(batch) = item.batch() {
+                self.freed += batch.cost;
+                self.flight.on_acknowledged(batch.bytes.len());
+            }
             if let Some(kept) = &mut self.kept {
                 kept.push(item);
             }
@@ -236,6 +239,9 @@ impl Publication {
     fn on_stream_error(&mut self, error: ErrorFrame) -> ClientError {
         tracing::debug!(channel = %self.open.name, code = %error.code, text = error.text, "the stream failed");
         self.stream = None;
+        if is_refusal_of_data(error.code) {
+            self.flight.on_refused();
+        }
         if error.code == ErrorCode::SUPERSEDED
             && self.outgoing.iter().any(|item| matches!(item, Outgoing::Append(_)))
         {

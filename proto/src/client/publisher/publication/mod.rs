@@ -1,25 +1,23 @@
 //! Sends batches and notes, keeps them until they are acknowledged, and sends them again on the next connection.
 
 mod frames;
+mod sending;
 mod written;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use self::sending::Flight;
+pub use self::sending::{Share, Turn};
 use self::written::Written;
 use super::outbox::Queued;
 use super::stored_notes::StoredNotes;
-use crate::batch::{BatchBuilder, Stamp};
-use crate::client::{ClientError, Reconnect};
+use crate::batch::BatchBuilder;
+use crate::client::Reconnect;
+use crate::conn::Connection;
 use crate::wire::{Append, Note, PublishNote, PublishOpen, StreamId};
-use crate::{Durability, Epoch, LogId, Offset, ProducerId};
-
-/// Steps that one [`Publication::send`] takes before it yields.
-const SEND_BUDGET: usize = 256;
-
-/// Notes that the node may not have stored yet. It syncs its log for each, and may refuse the 64th (spec NC-PUB-031).
-const MAX_NOTES: usize = 32;
+use crate::{Compression, Durability, LogId, Offset, ProducerId};
 
 /// A batch that is not acknowledged.
 #[derive(derive_more::Debug)]
@@ -78,9 +76,10 @@ pub struct Publication {
     stream: Option<Stream>,
     /// Batches and notes that were taken from the outbox and are not acknowledged, in order.
     outgoing: VecDeque<Outgoing>,
-    /// The number of those that were sent on this connection, and the sent bytes of the next.
+    /// The number of those that were wholly sent on this stream.
     sent: usize,
-    sent_bytes: usize,
+    flight: Flight,
+    compression: Compression,
     /// The first sequences that are not durable, not written, and never sent.
     durable: u64,
     written: u64,
@@ -108,7 +107,8 @@ impl Publication {
             stream: None,
             outgoing: VecDeque::new(),
             sent: 0,
-            sent_bytes: 0,
+            flight: Flight::default(),
+            compression: Compression::None,
             durable: 0,
             written: 0,
             unsent: 0,
@@ -162,52 +162,11 @@ impl Publication {
         std::mem::take(&mut self.freed)
     }
 
-    /// Sends unacknowledged batches and then those from `take`, as far as room and credit allow.
-    /// Returns true if there is more to send at once.
-    ///
-    /// # Errors
-    /// An append is next, and the node does not serve them.
-    pub fn send(
-        &mut self,
-        reconnect: &mut Reconnect,
-        mut take: impl FnMut() -> Option<Queued>,
-    ) -> Result<bool, ClientError> {
-        let Some(Stream { id, is_opened: true, is_closing: false }) = self.stream else { return Ok(false) };
-        for _ in 0..SEND_BUDGET {
-            let Some(connection) = reconnect.connection() else { return Ok(false) };
-            let room = connection.room(id);
-            if room == 0 {
-                return Ok(false);
-            }
-            match self.outgoing.get(self.sent) {
-                Some(Outgoing::Note(_)) if count_notes(self.outgoing.iter().take(self.sent)) >= MAX_NOTES => {
-                    return Ok(false);
-                }
-                Some(Outgoing::Batch(batch)) => {
-                    let end = batch.bytes.len().min(self.sent_bytes + room);
-                    connection.publish(id, batch.bytes.slice(self.sent_bytes..end));
-                    self.unsent = self.unsent.max(batch.end);
-                    self.sent_bytes = end;
-                    if end == batch.bytes.len() {
-                        (self.sent, self.sent_bytes) = (self.sent + 1, 0);
-                    }
-                }
-                Some(Outgoing::Note(note)) => {
-                    connection.publish_note(id, note);
-                    self.sent += 1;
-                }
-                Some(Outgoing::Append(append)) if connection.peer_serves().appends => {
-                    connection.append(id, append);
-                    self.sent += 1;
-                }
-                Some(Outgoing::Append(_)) => return Err(ClientError::NoAppends),
-                None => match take() {
-                    Some(queued) => self.push(queued),
-                    None => return Ok(false),
-                },
-            }
-        }
-        Ok(true)
+    /// Asks for a stream. Returns false if the connection has too many.
+    pub fn open(&mut self, connection: &mut Connection) -> bool {
+        let id = connection.publish_open(&self.open).ok();
+        self.stream = id.map(|id| Stream { id, is_opened: false, is_closing: false });
+        id.is_some()
     }
 
     fn push(&mut self, queued: Queued) {
@@ -253,7 +212,8 @@ impl Publication {
     /// The stream is gone: all that was sent on it is sent again on the next one.
     pub fn forget_stream(&mut self) {
         self.stream = None;
-        (self.sent, self.sent_bytes) = (0, 0);
+        self.sent = 0;
+        self.flight.on_lost();
     }
 
     /// Drops all that is not acknowledged.
@@ -263,16 +223,9 @@ impl Publication {
     }
 }
 
-/// The notes among sent items that the node may not have stored yet. An acknowledged record removes all notes before it.
-fn count_notes<'a>(sent: impl Iterator<Item = &'a Outgoing>) -> usize {
-    sent.filter(|item| matches!(item, Outgoing::Note(_))).count()
-}
-
 impl UnackedBatch {
     fn new(batch: BatchBuilder, producer: &ProducerId) -> UnackedBatch {
         let (first, end, cost) = (batch.base_offset().0, batch.next_offset().0, batch.byte_len());
-        let stamp =
-            Stamp { seed: &producer.0, epoch: Epoch(0), durable_offset: Offset::ZERO, previous_crc: 0 };
-        UnackedBatch { first, end, cost, bytes: batch.finish(stamp).1 }
+        UnackedBatch { first, end, cost, bytes: batch.finish_published(producer, Compression::None) }
     }
 }

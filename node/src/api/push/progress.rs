@@ -1,0 +1,133 @@
+//! How far the hub has each log, as this push has seen it. A cursor in the source shows that to retention and to `retire`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use netchan_proto::wire::{CursorKey, CursorSet, Cursors, Reply, Request};
+use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Position, Start};
+
+use super::Push;
+use super::log::is_deleted;
+use crate::api::lane::Trail;
+use crate::driver::Runtime;
+use crate::error::{Error, ErrorKind};
+use crate::wake::lock;
+
+/// The logs of the last list whose lanes have reached the hub.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    logs: BTreeMap<LogId, Pushed>,
+    /// The last change of a cursor has failed, and that was reported.
+    is_failing: bool,
+}
+
+#[derive(Debug)]
+struct Pushed {
+    name: ChannelName,
+    /// Set while its lane runs.
+    trail: Option<Arc<Trail>>,
+    /// The position at which its last lane has ended.
+    ended: Option<Position>,
+    /// The place to which the cursor was last set.
+    saved: Option<Start>,
+}
+
+impl Pushed {
+    fn position(&self) -> Option<Position> {
+        self.trail.as_ref().map_or(self.ended, |trail| trail.position())
+    }
+
+    fn unsaved(&self) -> Option<(ChannelName, Start)> {
+        let start = self.position().map_or(Start::ZERO, Start::Resume);
+        (self.saved != Some(start)).then(|| (self.name.clone(), start))
+    }
+}
+
+impl Progress {
+    /// A lane has resumed. Returns the position at which the one before had ended.
+    pub(super) fn begin(&mut self, log: &LogInfo, trail: Option<Arc<Trail>>) -> Option<Position> {
+        self.logs
+            .insert(log.id, Pushed { name: log.name.clone(), trail, ended: None, saved: None })?
+            .position()
+    }
+
+    pub(super) fn end(&mut self, log: LogId) {
+        if let Some(pushed) = self.logs.get_mut(&log) {
+            (pushed.ended, pushed.trail) = (pushed.position(), None);
+        }
+    }
+
+    pub(super) fn retain(&mut self, listed: &BTreeSet<LogId>) {
+        self.logs.retain(|log, pushed| listed.contains(log) || pushed.trail.is_some());
+    }
+}
+
+impl<Rt: Runtime> Push<Rt> {
+    /// Creates the log's cursor if it has none. Returns its position, if that has passed a record.
+    pub(super) async fn open_cursor(&self, log: &LogInfo) -> Option<Position> {
+        let name = self.cursor.as_ref()?;
+        let pages = self.tolerate(
+            self.ask_source(Request::Cursors(Cursors { channel: Some(log.name.clone()), after: None })).await,
+        )?;
+        let mut cursors = pages
+            .into_iter()
+            .flat_map(|page| if let Reply::Cursors(page) = page { page.cursors } else { Vec::new() });
+        let found = cursors.find(|it| it.key.cursor == *name && it.key.channel == log.name);
+        // One that is left from a deleted channel of this name would hold nothing back.
+        let position = found.and_then(|it| it.position.only()).filter(|at| at.log == log.id);
+        if position.is_none() {
+            self.reset_cursor(log, Offset::ZERO).await;
+        }
+        position.filter(|at| at.offset > Offset::ZERO)
+    }
+
+    /// Moves the log's cursor back, and forgets what the hub had.
+    pub(super) async fn reset_cursor(&self, log: &LogInfo, to: Offset) {
+        let Some(cursor) = self.cursor.clone() else { return };
+        lock(&self.progress).logs.remove(&log.id);
+        let set = CursorSet {
+            key: CursorKey { channel: log.name.clone(), cursor },
+            start: Start::Offset(to),
+            make: true,
+        };
+        self.tolerate(self.ask_source(Request::CursorSet(set)).await);
+    }
+
+    /// Moves the log's cursor to what the hub has, which may be backwards.
+    pub(super) async fn save_cursor(&self, log: LogId) -> Result<(), Error> {
+        let unsaved = lock(&self.progress).logs.get(&log).and_then(Pushed::unsaved);
+        let Some((cursor, (channel, start))) = self.cursor.clone().zip(unsaved) else { return Ok(()) };
+        self.ask_source(Request::CursorSet(CursorSet {
+            key: CursorKey { channel, cursor },
+            start,
+            make: true,
+        }))
+        .await?;
+        lock(&self.progress).logs.entry(log).and_modify(|pushed| pushed.saved = Some(start));
+        Ok(())
+    }
+
+    pub(super) async fn save_cursors(&self) {
+        let logs: Vec<LogId> = lock(&self.progress).logs.keys().copied().collect();
+        let mut saved = Ok(());
+        for log in logs {
+            saved = saved.and(self.save_cursor(log).await);
+        }
+        let is_failing = self.tolerate(saved).is_none();
+        lock(&self.progress).is_failing = is_failing;
+    }
+
+    async fn ask_source(&self, request: Request) -> Result<Vec<Reply>, Error> {
+        match Arc::clone(&self.runtime).request(request, self.source.clone()).await {
+            // The lane reports a source that was deleted or rolled back.
+            Err(error) if is_deleted(&error) || error.kind() == ErrorKind::BeyondEnd => Ok(Vec::new()),
+            replies => replies.map_err(|error| error.about("cannot store the cursor of the push")),
+        }
+    }
+
+    /// Reports the first of a series of failures. They stop no lane: the records of a full disk must still leave it.
+    pub(super) fn tolerate<T>(&self, changed: Result<T, Error>) -> Option<T> {
+        let is_first = changed.is_err() && !std::mem::replace(&mut lock(&self.progress).is_failing, true);
+        changed.map_err(|error| is_first.then(|| self.report(error))).ok()
+    }
+}

@@ -1,0 +1,135 @@
+//! Gives a fast publisher a link of its own, where its window can grow with the distance, and returns it to the others afterwards.
+//!
+//! A publisher moves when all that it has sent is acknowledged. For the node that is a new stream of the same producer.
+
+use std::time::Duration;
+
+use netchan_proto::Instant;
+use netchan_proto::limits::LINK_WINDOW;
+
+use super::Link;
+
+/// A publisher is fast if a whole window is acknowledged within this time, while its link has room for more.
+const FAST_ROUND: Duration = Duration::from_secs(2);
+/// It has to be so this often in a row to be worth a new connection.
+const FAST_ROUNDS: u8 = 2;
+/// It returns if it sends fewer bytes in this time.
+const SLOW: (u64, Duration) = (1 << 20, Duration::from_secs(30));
+
+/// Finds out whether its window is what limits a publisher.
+#[derive(Debug, Default)]
+pub(in crate::client::publisher) struct Speed {
+    /// The bytes of a full window that are not acknowledged yet, and the time by which they should be.
+    round: Option<(usize, Instant)>,
+    fast_rounds: u8,
+    /// It begins no more batches on this link.
+    pub(super) is_leaving: bool,
+}
+
+impl Speed {
+    pub(super) fn on_blocked(&mut self, in_flight: usize, now: Instant) {
+        let windows = u32::try_from(in_flight / LINK_WINDOW).unwrap_or(u32::MAX).max(1);
+        self.round.get_or_insert((in_flight, now.plus(FAST_ROUND * windows)));
+    }
+
+    pub(super) fn on_link_full(&mut self) {
+        (self.round, self.fast_rounds) = (None, 0);
+    }
+
+    pub(in crate::client::publisher) fn on_acknowledged(&mut self, bytes: usize, now: Instant) {
+        // The outbox does not count the padding of batches, so the two sizes differ a little.
+        self.round.iter_mut().for_each(|(left, _)| *left = left.saturating_sub(bytes + bytes / 8));
+        if let Some((_, due)) = self.round.take_if(|(left, _)| *left == 0) {
+            self.fast_rounds = if now <= due { self.fast_rounds.saturating_add(1) } else { 0 };
+        }
+    }
+}
+
+/// The bytes that the only publisher of a link has sent in the period that ends at `until`.
+#[derive(Debug)]
+pub(super) struct Usage {
+    pub(super) bytes: u64,
+    until: Instant,
+}
+
+impl Usage {
+    pub(super) fn new(now: Instant) -> Usage {
+        Usage { bytes: 0, until: now.plus(SLOW.1) }
+    }
+}
+
+impl Link {
+    pub(super) fn move_streams(&mut self, now: Instant) {
+        self.leave_if_silent(now);
+        match self.exclusive.as_mut() {
+            None => self.promote(now),
+            Some(usage) if now < usage.until => {}
+            Some(usage) => {
+                if std::mem::replace(usage, Usage::new(now)).bytes < SLOW.0 {
+                    self.end_exclusive(now);
+                }
+            }
+        }
+        self.exclusive.as_ref().map(|usage| usage.until).inspect(|until| self.wake_at(*until));
+        while let Some(index) = self.streams.iter().position(|stream| {
+            stream.speed.is_leaving
+                && !stream.is_over
+                && stream.publication.is_at_rest()
+                && stream.requests.iter().all(|request| request.stream.is_none())
+        }) {
+            self.move_out(index, self.exclusive.is_none(), now);
+        }
+    }
+
+    /// A router may have forgotten the connection, or the node may not read it. A newcomer would get through by dialling.
+    fn leave_if_silent(&mut self, now: Instant) {
+        while self.joined_at.is_some() && self.pool.is_some() {
+            let newcomers = self.streams.iter().enumerate().filter(|(_, stream)| !stream.is_over);
+            match newcomers.filter_map(|(index, it)| Some((it.patience.dials_at?, index))).min() {
+                Some((due, index)) if due <= now => self.move_out(index, true, now),
+                Some((due, _)) => return self.wake_at(due),
+                None => return,
+            }
+        }
+    }
+
+    fn promote(&mut self, now: Instant) {
+        let Some(pool) = &self.pool else { return };
+        if let [only] = &mut self.streams[..] {
+            if only.speed.fast_rounds > 0 && pool.make_exclusive(&self.inbox) {
+                (only.speed, self.exclusive) = (Speed::default(), Some(Usage::new(now)));
+                only.ready.set();
+                self.inbox.driver.wake();
+            }
+        } else if let Some(index) = self.streams.iter().position(|it| it.speed.fast_rounds >= FAST_ROUNDS) {
+            let leaving = self.streams.iter().filter(|stream| stream.speed.is_leaving).count();
+            let speed = &mut self.streams[index].speed;
+            *speed = Speed {
+                is_leaving: speed.is_leaving || leaving < pool.spare_exclusive(),
+                ..Speed::default()
+            };
+        }
+    }
+
+    /// Has the only publisher return to the others. If none of their links has room, this one takes newcomers again.
+    pub(super) fn end_exclusive(&mut self, now: Instant) {
+        let (Some(pool), Some(_), [only]) = (&self.pool, &self.exclusive, &mut self.streams[..]) else {
+            return;
+        };
+        // Newcomers would wait behind more than a window.
+        let is_shared = only.publication.in_flight() <= LINK_WINDOW && pool.share_if_needed(&self.inbox, now);
+        only.speed = Speed { is_leaving: !is_shared, ..Speed::default() };
+        if is_shared {
+            self.exclusive = None;
+        }
+        only.ready.set();
+    }
+
+    pub(super) fn move_out(&mut self, index: usize, to_own_link: bool, now: Instant) {
+        let Some(pool) = self.pool.clone() else { return };
+        let mut stream = self.remove(index);
+        stream.is_moving |= stream.open_at.is_none();
+        stream.forget_connection();
+        self.spawned.extend(pool.place(self.reconnect.node(), stream, to_own_link, now));
+    }
+}
