@@ -54,9 +54,6 @@ impl System for Netchan {
                 || case.variant == Variant::Keys)
                 .then_some("only the rates of one receiver are measured"),
             Netchan::Pattern | Netchan::Worker => (!is_distant).then_some("only measured at a distance"),
-            Netchan::Remote if case.work == Work::Channels => {
-                Some("each remote sender has a connection of its own")
-            }
             Netchan::Os | Netchan::Remote => super::differs_in_writes(case),
         }
     }
