@@ -104,7 +104,9 @@ async fn compare<const N: usize>(
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Outcome<()> {
-    for (place, is_remote) in [("local sender", false), ("remote sender", true)] {
+    let (places, wanted) =
+        ([("local sender", false), ("remote sender", true)], std::env::args().nth(1).unwrap_or_default());
+    for (place, is_remote) in places.into_iter().filter(|(place, _)| place.starts_with(&wanted)) {
         compare(
             place,
             ["send", "recv"],
