@@ -54,7 +54,9 @@ async fn drain(node: &Node, pattern: &str, args: &args::Retire, status: Status) 
     }
     match node.retire(pattern, &args.cursors, args.wait.saturating_sub(began.elapsed())).await {
         Err(error) if error.kind() == ErrorKind::TimedOut && node.is_holder() => {
-            bail!("{error}. No `netchan serve` runs here, so no collector can read it")
+            bail!(
+                "{error}. No `netchan serve` runs here, so no collector can read it; start that, or push the channel with this cursor"
+            )
         }
         retired => retired?,
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use netchan_proto::retirement::{LastRecords, Notice, State};
 use netchan_proto::wire::{MemberState, NamePrefix, NodeStatus, ReaderKind, Readers, Reply, Request};
-use netchan_proto::{LogInfo, NodeId, Pattern, Timestamp};
+use netchan_proto::{ChannelName, LogInfo, NodeId, Pattern, Timestamp};
 use netchan_store::ClusterFile;
 
 pub(crate) use self::collectors::Collector;
@@ -44,7 +44,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[Collector]) -> Result<(), Error> {
         // In this order, the logs have the last records of a sender that has just ended.
-        self.check_senders(pattern).await?;
+        self.check_senders(pattern, cursors).await?;
         let logs = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
         self.check_cursors(&logs, pattern, cursors).await?;
 
@@ -85,8 +85,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
-    async fn check_senders(self: &Arc<Self>, pattern: &Pattern) -> Result<(), Error> {
-        let is_meant = meant_by(pattern);
+    async fn check_senders(self: &Arc<Self>, pattern: &Pattern, cursors: &[Collector]) -> Result<(), Error> {
+        let matchers: Vec<_> = cursors.iter().map(|it| &it.reads).chain([pattern]).map(meant_by).collect();
+        let is_meant = |name: &ChannelName| matchers.iter().any(|matches| matches(name));
         for page in
             Arc::clone(self).request(Request::Readers(Readers { after: 0, channel: None }), None).await?
         {

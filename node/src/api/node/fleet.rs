@@ -25,7 +25,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Waits until each of these cursors or groups is at the end of this machine's channels that match `pattern`, and then tells the cluster
     /// that this node will not return. Once it stops, [receivers of all nodes](crate::PatternBuilder::all) forget it, and its disk can go.
     ///
-    /// For a cursor that reads only some of these channels, write `CURSOR=PATTERN`, as in `"archive=logs/**"`. A group is not waited
+    /// For a cursor that reads other channels, or only some of these, write `CURSOR=PATTERN`, as in `"archive=logs/**"`. A group is not waited
     /// for in the results and dead jobs that it has written.
     ///
     /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that

@@ -148,6 +148,10 @@ async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) ->
         let began = push.runtime.now();
         let error = match push.copy(&log, &mut is_loss_told).await {
             Ok(sender) => return Ok(sender.map(|sender| (log, sender))),
+            Err(error) if error.kind() == ErrorKind::Deleted && push.options.follows => {
+                let text = format!("{error}; the records that are still here are sent again");
+                error.with_text(text)
+            }
             Err(error) => error,
         };
         is_loss_told |= error.kind() == ErrorKind::Deleted;

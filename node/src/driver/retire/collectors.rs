@@ -15,7 +15,7 @@ use crate::target::{meant_by, parse_pattern};
 #[derive(Debug)]
 pub(crate) struct Collector {
     cursor: CursorName,
-    reads: Pattern,
+    pub(super) reads: Pattern,
 }
 
 impl Collector {
@@ -61,9 +61,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
         }
         let matchers: Vec<_> = collectors.iter().map(|it| (it, meant_by(&it.reads))).collect();
-        for log in logs.iter().filter(|log| is_meant(&log.name) && log.first < log.next) {
+        for log in logs.iter().filter(|log| log.first < log.next) {
             let mut named = matchers.iter().filter(|(_, matches)| matches(&log.name)).peekable();
-            if named.peek().is_none() && log.name.as_str() != retirement::CHANNEL {
+            if named.peek().is_none() && is_meant(&log.name) && log.name.as_str() != retirement::CHANNEL {
                 let text = "the pattern of no cursor matches it, so nothing would collect it";
                 return Err(Error::new(ErrorKind::Config, text).of(&log.name));
             }

@@ -197,6 +197,7 @@ fn retire_waits_for_each_cursor_only_in_the_channels_that_it_reads() {
         assert_eq!(node.info("jobs.dead").await.unwrap().records(), 1);
         assert_eq!(retire("**", &["workers=jobs*"]).await, Err(ErrorKind::Config));
         assert_eq!(retire("**", &["workers=jobs*", "hub=c*"]).await, Err(ErrorKind::TimedOut));
+        assert_eq!(retire("jobs*", &["workers", "hub=c*"]).await, Err(ErrorKind::TimedOut));
         node.push("c*", at_hub("h/")).cursor("hub").follow(false).run().await.unwrap();
         assert_eq!(retire("**", &["workers=jobs*", "hub=c*"]).await, Ok(()));
     });
