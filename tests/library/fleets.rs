@@ -112,3 +112,34 @@ fn a_sender_outlasts_the_runtime_of_another_one_to_the_same_node() {
     drop(passing);
     lasting.block_on(second.append(["still here"])).unwrap();
 }
+
+/// NC-FRM-029
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_tls_record_may_take_longer_than_the_peer_timeout() {
+    use std::io::{Read, copy};
+    use std::net::{TcpListener, TcpStream};
+
+    let dir = tempfile::tempdir().unwrap();
+    let hub = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start().await.unwrap();
+    let (proxy, hub_address) = (TcpListener::bind("127.0.0.1:0").unwrap(), address(&hub));
+    let target = format!("{}/log", proxy.local_addr().unwrap());
+    // It passes on 1,000 bytes a second, and serves no second connection.
+    std::thread::spawn(move || {
+        let (near, far) = (proxy.accept().unwrap().0, TcpStream::connect(hub_address).unwrap());
+        std::thread::scope(|scope| {
+            scope.spawn(|| copy(&mut &far, &mut &near));
+            while let Ok(1..) = copy(&mut (&near).take(100), &mut &far) {
+                std::thread::sleep(Duration::from_millis(100));
+            }
+        });
+    });
+    let node = Node::builder()
+        .tls(netchan::TlsMode::Always)
+        .peer_timeout(Duration::from_secs(10))
+        .start()
+        .await
+        .unwrap();
+    let sender = node.sender(target).give_up_after(Duration::from_secs(20)).open().await.unwrap();
+    sender.append([vec![7; 15_000]]).await.unwrap();
+}

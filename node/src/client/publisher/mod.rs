@@ -1,7 +1,7 @@
 //! A publisher: sends records to a channel of another node, over as many connections as it takes.
 //!
 //! It has two halves. [`Publisher`] is for senders: it puts records into batches, and knows which are acknowledged.
-//! The task of a link drives [`PublisherStream`]: it sends the batches, keeps them until they are acknowledged, and sends them again
+//! The task of a link drives `PublisherStream`: it sends the batches, keeps them until they are acknowledged, and sends them again
 //! after a loss. The node recognises repeated records by their sequence numbers. `queue` connects the two, with one lock that is
 //! held for a short time. A batch is closed when it is full or when the driver takes it, so batches grow under load, without a
 //! timer. The state machines of both halves are those of [`netchan_proto::client::Publisher`].
