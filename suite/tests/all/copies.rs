@@ -196,3 +196,22 @@ async fn each_copy_gets_a_codec_that_its_source_declares_later() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_shutdown_does_not_count_the_unsent_records_of_a_push_as_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let hub = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start().await.unwrap();
+    let source = Node::builder().in_memory().start().await.unwrap();
+    let sender = source.sender("app").open().await.unwrap();
+    for _ in 0..100 {
+        sender.send(vec![0; 60_000]).await.unwrap().durable().await.unwrap();
+    }
+    let small = Settings::default().ceiling(Some(1 << 20)).when_full(netchan_tokio::WhenFull::Fail);
+    let (told, mut errors) = unbounded_channel();
+    let push = source.push("app", format!("{}/copy/", hub.local_addr().unwrap())).settings(small);
+    tokio::select! {
+        ended = push.follow(true).on_error(move |error| drop(told.send(error))).run() => panic!("{ended:?}"),
+        refused = timeout(PATIENCE, errors.recv()) => drop(refused.unwrap()),
+    }
+    assert_eq!(source.shutdown(Duration::from_millis(100)).await.unwrap().records, 0);
+}

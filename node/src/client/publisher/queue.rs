@@ -198,6 +198,11 @@ impl SendQueue {
         state.loan = Some(Loan::new(budget, &mut state.outbox));
     }
 
+    /// Returns true if it belongs to a push, whose source keeps the records that fail here.
+    pub(crate) fn is_of_push(&self) -> bool {
+        lock(&self.state).loan.is_some()
+    }
+
     /// The end of the channel when publishing began, if the node has told it.
     pub(crate) fn first_end(&self) -> Option<Offset> {
         lock(&self.state).first_end

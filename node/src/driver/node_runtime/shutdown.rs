@@ -81,6 +81,9 @@ struct Delivery {
 impl Delivery {
     /// Counts the records that are left, and warns of them.
     fn report(&self) -> u64 {
+        if self.queue.is_of_push() {
+            return 0;
+        }
         self.queue.count_untold_in(None);
         let records = if self.was_closed { self.queue.unacknowledged() } else { self.queue.undurable() };
         // The two may be the same records.
@@ -112,7 +115,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if state.stage != Stage::Running {
             return queue.begin_close();
         }
-        queue.count_untold_in(Some(Arc::clone(&state.untold)));
+        queue.count_untold_in((!queue.is_of_push()).then(|| Arc::clone(&state.untold)));
         state.queues.retain(|queue| queue.strong_count() > 0);
         state.queues.push(Arc::downgrade(queue));
     }
