@@ -192,7 +192,8 @@ fn a_sender_with_the_settings_of_the_node_accepts_its_grants_and_gives_it_the_po
     let receiver = dir.spawn(&format!("recv {address}/app --from earliest --token reader-token"));
     receiver.wait_for_stdout(4);
     let mut node = dir.spawn("--config c.toml serve");
-    node.wait_for_line(&format!("on {address} through it"));
+    // The sender may have returned the directory by then.
+    node.wait_for_line_with(&["serving", &format!("on {address}")]);
     stdin.write_all(b"two\n").unwrap();
     receiver.wait_for_stdout(8);
     write("reader", "another-token");

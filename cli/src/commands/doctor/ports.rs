@@ -7,13 +7,18 @@ use netchan_store::Standby;
 use super::Finding;
 use super::nodes::LocalNode;
 use crate::args::{self, DEFAULT_LISTEN};
-use crate::connect::holder::listener;
+use crate::connect::holder::{Holder, holder, listener};
 
 /// Checks the addresses of `--listen` and `--metrics`. `own` is the running node of this machine.
 pub(crate) fn check(args: &args::Doctor, own: Option<LocalNode>) -> Vec<Finding> {
     let listen = &args.listen;
     let has_token = args.home.token.is_some() || args.home.token_file.is_some();
     let has_standby = Standby::of(args.home.data_dir().ok().as_deref()).is_waiting();
+    // A standby may have taken the directory during the earlier checks.
+    let own = match args.home.data_dir().map(|dir| holder(&dir)) {
+        Ok(Holder::Some(program @ Some(_))) => Some(LocalNode { program }),
+        _ => own,
+    };
     let check_address = |address, is_required, is_allowed| {
         check_address(address, is_required, is_allowed, own.as_ref(), has_standby)
     };
