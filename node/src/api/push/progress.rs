@@ -85,24 +85,16 @@ impl<Rt: Runtime> Push<Rt> {
     pub(super) async fn reset_cursor(&self, log: &LogInfo, to: Offset) {
         let Some(cursor) = self.cursor.clone() else { return };
         lock(&self.progress).logs.remove(&log.id);
-        let set = CursorSet {
-            key: CursorKey { channel: log.name.clone(), cursor },
-            start: Start::Offset(to),
-            make: true,
-        };
-        self.tolerate(self.ask_source(Request::CursorSet(set)).await);
+        self.tolerate(
+            self.set_cursor(CursorKey { channel: log.name.clone(), cursor }, Start::Offset(to)).await,
+        );
     }
 
     /// Moves the log's cursor to what the hub has, which may be backwards.
     pub(super) async fn save_cursor(&self, log: LogId) -> Result<(), Error> {
         let unsaved = lock(&self.progress).logs.get(&log).and_then(Pushed::unsaved);
         let Some((cursor, (channel, start))) = self.cursor.clone().zip(unsaved) else { return Ok(()) };
-        self.ask_source(Request::CursorSet(CursorSet {
-            key: CursorKey { channel, cursor },
-            start,
-            make: true,
-        }))
-        .await?;
+        self.set_cursor(CursorKey { channel, cursor }, start).await?;
         lock(&self.progress).logs.entry(log).and_modify(|pushed| pushed.saved = Some(start));
         Ok(())
     }
@@ -115,6 +107,10 @@ impl<Rt: Runtime> Push<Rt> {
         }
         let is_failing = self.tolerate(saved).is_none();
         lock(&self.progress).is_failing = is_failing;
+    }
+
+    async fn set_cursor(&self, key: CursorKey, start: Start) -> Result<(), Error> {
+        self.ask_source(Request::CursorSet(CursorSet { key, start, make: true })).await.map(drop)
     }
 
     async fn ask_source(&self, request: Request) -> Result<Vec<Reply>, Error> {

@@ -11,7 +11,7 @@
 //! | `options` | what to publish to, and how |
 //! | `handle` | the half for senders |
 //! | `queue`, `waiters` | records that are not acknowledged, and the tasks that wait for them |
-//! | `stream`, `frames`, `patience` | the driven half: its stream and requests, their frames, and when it gives up |
+//! | `stream`, `frames`, `patience`, `speed` | the driven half: its stream and requests, their frames, when it gives up, and whether it is fast |
 //! | `link` | the connection, which publishers to one node share |
 //! | `driver` | a link with one publisher, for programs that drive it themselves |
 
@@ -24,6 +24,7 @@ mod models;
 mod options;
 mod patience;
 mod queue;
+mod speed;
 mod stream;
 mod waiters;
 

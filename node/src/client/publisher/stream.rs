@@ -10,10 +10,10 @@ use netchan_proto::wire::{PublishOpen, Request, StreamId};
 use netchan_proto::{Instant, NodeId};
 
 use super::handle::Publisher;
-use super::link::Speed;
 use super::options::PublisherOptions;
 use super::patience::Patience;
 use super::queue::{ChannelReply, ChannelRequest, RequestKind, SendQueue, closed};
+use super::speed::Speed;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::reconnect::Reconnect;
 use crate::core::node::NodeCore;

@@ -229,7 +229,11 @@ impl Publisher {
             }
             return Ok(event);
         }
-        while publication.send(reconnect, || outbox.take())? {}
+        if let Some(connection) = reconnect.connection() {
+            while let self::publication::Turn::Sent(_) =
+                publication.step(connection, None, || outbox.take())?
+            {}
+        }
         if *is_closing && outbox.is_empty() {
             if publication.stream_id().is_none() && publication.is_empty() {
                 reconnect.finish();

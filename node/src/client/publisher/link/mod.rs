@@ -23,7 +23,6 @@ use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
 use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, ErrorCode, Instant, Side};
 
-pub(super) use self::moves::Speed;
 use self::moves::Usage;
 use self::pace::{Pacer, Probes};
 pub(crate) use self::pool::Pool;

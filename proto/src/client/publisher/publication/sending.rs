@@ -8,12 +8,10 @@ use bytes::Bytes;
 use super::{Outgoing, Publication, Queued, Stream, UnackedBatch};
 use crate::Compression;
 use crate::batch::Batch;
-use crate::client::{ClientError, Reconnect};
+use crate::client::ClientError;
 use crate::conn::Connection;
 use crate::limits::{MAX_COMPRESSED, MAX_DATA};
 
-/// Steps that one [`Publication::send`] takes before it yields.
-const SEND_BUDGET: usize = 256;
 /// Notes that the node may not have stored yet. It syncs its log for each, and may refuse the 64th (spec NC-PUB-031).
 const MAX_NOTES: usize = 32;
 /// A probe follows after this many streams in a row have ended without an acknowledgement.
@@ -100,25 +98,6 @@ impl Publication {
         self.stream.is_none_or(|stream| stream.is_opened && !stream.is_closing)
             && self.flight.bytes == 0
             && self.sent_notes() == self.sent
-    }
-
-    /// Sends unacknowledged batches and then those from `take`, as far as room and credit allow.
-    /// Returns true if there is more to send at once.
-    ///
-    /// # Errors
-    /// As [`step`](Self::step).
-    pub fn send(
-        &mut self,
-        reconnect: &mut Reconnect,
-        mut take: impl FnMut() -> Option<Queued>,
-    ) -> Result<bool, ClientError> {
-        let Some(connection) = reconnect.connection() else { return Ok(false) };
-        for _ in 0..SEND_BUDGET {
-            if !matches!(self.step(connection, None, &mut take)?, Turn::Sent(_)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     /// Sends the next note, append or part of a batch.
