@@ -72,10 +72,13 @@ impl Disk for RealDisk {
     fn list(&self, path: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(self.root.join(path))? {
+            let entry = entry?;
             // The store creates no file whose name is not UTF-8.
-            names.extend(entry?.file_name().into_string().ok());
+            names.extend(entry.file_name().into_string().ok().map(|name| (os::inode(&entry), name)));
         }
-        Ok(names)
+        // With a cold cache, files are read faster in the order in which they lie on the disk.
+        names.sort_by_key(|(inode, _)| *inode);
+        Ok(names.into_iter().map(|(_, name)| name).collect())
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {

@@ -63,6 +63,10 @@ pub(crate) fn inodes(dir: &Path) -> Option<(u64, u64)> {
     rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_files > 0).map(|stat| (stat.f_favail, stat.f_files))
 }
 
+pub(crate) fn inode(entry: &std::fs::DirEntry) -> u64 {
+    std::os::unix::fs::DirEntryExt::ino(entry)
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
 }

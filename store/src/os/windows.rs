@@ -69,6 +69,10 @@ pub(crate) fn inodes(_: &Path) -> Option<(u64, u64)> {
     None
 }
 
+pub(crate) fn inode(_: &std::fs::DirEntry) -> u64 {
+    0
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     open_dir_for_writing(dir).is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
