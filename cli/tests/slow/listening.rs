@@ -245,7 +245,7 @@ fn a_node_with_a_token_closes_the_open_port_of_a_sender_and_succeeds_it_before_o
     let ((holder, _stdin), mut others) = (send(), [send(), send(), send()]);
     dir.run(&format!("ls {open}")).success();
     let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token secret");
-    let address = address(&mut node, "through it");
+    let address = address(&mut node, "serving");
     crate::program::wait_until("the port to close", || TcpStream::connect(&open).err());
     holder.kill();
     for (sender, stdin) in &mut others {

@@ -90,6 +90,8 @@ struct State {
     outbox: Outbox,
     /// Set if it shares its memory with other queues.
     loan: Option<Loan>,
+    /// It has had a loan, which is returned when it ends.
+    is_of_push: bool,
     /// The first sequence that is not written, and the first that is not durable.
     written: u64,
     durable: u64,
@@ -195,12 +197,13 @@ impl SendQueue {
     /// Takes its memory from `budget`, instead of having a limit of its own.
     pub(crate) fn share(&self, budget: MemoryBudget) {
         let state = &mut *lock(&self.state);
+        state.is_of_push = true;
         state.loan = Some(Loan::new(budget, &mut state.outbox));
     }
 
     /// Returns true if it belongs to a push, whose source keeps the records that fail here.
     pub(crate) fn is_of_push(&self) -> bool {
-        lock(&self.state).loan.is_some()
+        lock(&self.state).is_of_push
     }
 
     /// The end of the channel when publishing began, if the node has told it.
