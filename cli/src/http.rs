@@ -4,11 +4,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use netchan::{Error, ErrorKind, Node};
 use netchan_http::{MetricsServer, Server, Service};
+use rustix::process::{Resource, getrlimit};
 
 use crate::args::{Http, Listen};
+use crate::settings::tokens::jwt_keys;
 use crate::terminal::status::Status;
 
 /// The server of `--metrics`, if there is one. It stops when this is dropped.
@@ -34,24 +36,43 @@ impl MetricsPort {
 }
 
 /// The server of `--http`, if there is one.
-#[derive(Debug)]
-pub(crate) struct HttpPort(Option<Server>);
+#[derive(Debug, Default)]
+pub(crate) struct HttpPort {
+    server: Option<Server>,
+    service: Option<Service>,
+}
 
 impl HttpPort {
     pub(crate) async fn bind(args: &Http, listen: &Listen) -> Result<HttpPort> {
-        let Some(address) = &args.http else { return Ok(HttpPort(None)) };
+        let Some(address) = &args.http else { return Ok(HttpPort::default()) };
         let mut builder = Server::builder(address).insecure(listen.insecure);
         match (&args.http_cert, &args.http_key) {
             (Some(chain), Some(key)) => builder = builder.certificate(chain, key),
             (None, None) => {}
             _ => bail!("--http-cert and --http-key must be given together"),
         }
+        if let Some(count) = args.http_connections {
+            // The rest is for the files of channels, and for other peers.
+            let needed = u64::from(count) * 3 / 2;
+            if getrlimit(Resource::Nofile).current.is_some_and(|limit| limit < needed) {
+                bail!(
+                    "--http-connections {count} needs a limit of {needed} open files; raise it with `ulimit -n` or LimitNOFILE"
+                );
+            }
+            builder = builder.max_connections(count as usize);
+        }
         let advice = "Add --http-cert and --http-key, or --insecure behind a proxy that provides TLS";
-        Ok(HttpPort(Some(builder.bind().await.map_err(advise(advice))?)))
+        Ok(HttpPort { server: Some(builder.bind().await.map_err(advise(advice))?), service: None })
     }
 
-    pub(crate) fn serve(&self, args: &Http, node: &Node, status: Status) -> Result<()> {
-        let Some(server) = &self.0 else {
+    pub(crate) fn serve(
+        &mut self,
+        args: &Http,
+        node: &Node,
+        metrics: &MetricsPort,
+        status: Status,
+    ) -> Result<()> {
+        let Some(server) = &self.server else {
             if *args != Http::default() {
                 status.warn("the options for HTTP have no effect without --http");
             }
@@ -64,24 +85,38 @@ impl HttpPort {
         if let Some(time) = args.http_long_poll {
             builder = builder.long_poll(time);
         }
+        let service = self.service.insert(builder.open()?);
+        read_keys(args, service)?;
+        metrics.0.iter().for_each(|metrics| service.report_to(metrics));
         server
-            .serve(builder.open()?)
+            .serve(service.clone())
             .map_err(advise("Add --token-file, or --insecure to let everybody read and write"))?;
         status.tell(format_args!("the node's page is at {}/", server.url()));
         Ok(())
     }
 
-    pub(crate) fn reload_certificate(&self, status: Status) {
-        if let Some(Err(error)) = self.0.as_ref().map(Server::reload_certificate) {
+    pub(crate) fn reload(&self, args: &Http, status: Status) {
+        if let Some(Err(error)) = self.service.as_ref().map(|service| read_keys(args, service)) {
+            status.warn(format_args!("SIGHUP: the keys from before remain valid: {error:#}"));
+        }
+        if let Some(Err(error)) = self.server.as_ref().map(Server::reload_certificate) {
             status.warn(format_args!("SIGHUP: the certificate of --http remains as before: {error}"));
         }
     }
 
     pub(crate) async fn shutdown(self, deadline: Duration) {
-        if let Some(server) = self.0 {
+        if let Some(server) = self.server {
             server.shutdown(deadline).await;
         }
     }
+}
+
+fn read_keys(args: &Http, service: &Service) -> Result<()> {
+    let Some(path) = &args.http_jwt_file else { return Ok(()) };
+    // The error omits the path, where a user may have typed the key itself.
+    jwt_keys(path)
+        .and_then(|keys| Ok(service.set_jwt_keys(keys)?))
+        .context("cannot use the file of --http-jwt-file")
 }
 
 /// Adds the options that help to the refusal of an address. A port in use is no failure of the disk, so the kind is dropped.

@@ -56,7 +56,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
     let mut hangup = Hangup::listen(true)?;
     let metrics = MetricsPort::bind(&args.listen).await?;
-    let http = HttpPort::bind(&args.http, &args.listen).await?;
+    let mut http = HttpPort::bind(&args.http, &args.listen).await?;
     let dir = args.home.data_dir()?;
     let waits = bucket.as_ref().map(|_| "catching up with the bucket; `netchan top` shows the progress");
     let node = tokio::select! {
@@ -69,11 +69,11 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if args.listen.advertise.is_some() && args.listen.address().is_none() && !args.cluster.is_given() {
         status.warn("--advertise has no effect without --listen, --join or --lan");
     }
-    let _metrics = metrics.serve(&node, status);
-    if let Err(error) = http.serve(&args.http, &node, status) {
+    if let Err(error) = http.serve(&args.http, &node, &metrics, status) {
         node.shutdown(SHUTDOWN).await?;
         return Err(error);
     }
+    let _metrics = metrics.serve(&node, status);
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     if args.supervised {
         if let Err(error) = require_port_and_bucket(&node, &args, &dir).await {
@@ -242,7 +242,7 @@ async fn mention_unlimited(node: Node, status: Status) {
 
 /// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
 fn reload_files(args: &args::Serve, node: &Node, http: &HttpPort, status: Status) {
-    http.reload_certificate(status);
+    http.reload(&args.http, status);
     if reload_certificates(node, &args.home, status) {
         status.tell("SIGHUP: the certificates were read again; new connections use them");
     }

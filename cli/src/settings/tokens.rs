@@ -63,6 +63,15 @@ pub(crate) fn read(path: &Path, role: Role) -> Result<Vec<Vec<u8>>> {
     Tokens::parse_file(&contents).with_context(|| format!("cannot use the token file {}", path.display()))
 }
 
+/// The keys of `--http-jwt-file`, which has the form of a token file.
+pub(crate) fn jwt_keys(path: &Path) -> Result<Vec<Vec<u8>>> {
+    let keys = parse(&contents(path)?)?;
+    if keys.iter().any(|key| key.contains(&b'\n')) {
+        bail!("a key has one line; add a further key with `netchan token --file`");
+    }
+    Ok(keys)
+}
+
 /// Adds a token to a file. If it is missing, it is created, and only its owner can read it. Returns whether it has other tokens.
 ///
 /// # Errors

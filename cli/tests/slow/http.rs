@@ -60,6 +60,10 @@ fn wrong_options_are_explained() {
         (&format!("127.0.0.1:0 {TLS}"), 1, "cannot use node.pem"),
         ("127.0.0.1:0 --listen none --http-origin app.example.com", 1, "not an origin"),
         ("127.0.0.1:0 --listen none --http-long-poll 2h", 1, "an hour"),
+        ("127.0.0.1:0 --listen none --http-jwt-file missing", 1, "--http-jwt-file"),
+        ("127.0.0.1:0 --listen none --http-jwt-file /dev/null", 1, "1 to 16 keys"),
+        ("127.0.0.1:0 --http-connections 7", 2, "--http-connections"),
+        ("127.0.0.1:0 --http-connections 4000000000", 1, "open files"),
     ] {
         let said = dir.run(&format!("serve --http {options}")).code(code).stderr;
         assert!(said.contains(text), "{options}: {said}");
@@ -84,6 +88,8 @@ fn the_configuration_file_opens_the_port_and_metrics_serve_no_records() {
     );
     assert_eq!(status(&dir, &format!("-H 'Origin: https://c.example' {url}")), "403");
     let line = node.wait_for_line("metrics are at");
+    let metrics = stdout(&dir, &format!("{CURL} {}", line.rsplit(' ').next().unwrap()));
+    assert!(metrics.contains("netchan_http_requests_total{"), "{metrics}");
     for (path, code) in [("metrics", "200"), ("v1/stream/a", "404"), ("v1/node", "404")] {
         assert_eq!(status(&dir, &line.rsplit(' ').next().unwrap().replace("metrics", path)), code);
     }

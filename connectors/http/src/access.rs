@@ -4,6 +4,8 @@
 //! also point its own name at loopback, so that both look harmless; `Host` shows that.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::header::{self, AsHeaderName};
 use hyper::http::request::Parts;
@@ -12,6 +14,7 @@ use hyper::{Method, StatusCode, Uri};
 use netchan::{ChannelName, Error, ErrorKind, Node, Permissions, Rights};
 use netchan_proto::Token;
 
+use crate::jwt::{Grant, Keys};
 use crate::response::{Refusal, Response, WithHeaders, empty};
 
 /// The clients that can reach the server. The server puts this into the extensions of each request.
@@ -57,6 +60,11 @@ impl Origins {
     pub(crate) fn allowed<'a>(&self, request: &'a Parts) -> Option<&'a str> {
         header(request, header::ORIGIN)
             .filter(|origin| origin.is_ascii() && self.0.iter().any(|known| known == "*" || known == origin))
+    }
+
+    /// Returns true if the origin is allowed by its name, and not only by `*`.
+    pub(crate) fn names(&self, origin: &str) -> bool {
+        origin != "*" && self.0.iter().any(|known| known == origin)
     }
 
     /// Refuses requests of other sites' pages. Following a link is harmless: that site does not get the response.
@@ -132,33 +140,95 @@ pub(crate) fn preflight(request: &Parts) -> Response {
         .with(header::ACCESS_CONTROL_MAX_AGE, 600)
 }
 
+#[derive(Clone)]
+enum Credential {
+    None,
+    /// It should be one of the node's own tokens.
+    Shared(Vec<u8>),
+    Signed(Grant),
+    Refused(String),
+}
+
+impl Credential {
+    fn of(request: &Parts, node: &Node, keys: &Keys) -> Credential {
+        let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| {
+            let (scheme, token) = value.as_bytes().split_at_checked("bearer ".len())?;
+            scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii_start())
+        });
+        let is_shared = |token: &[u8]| {
+            !token.contains(&b'.') || (node.rights(None).is_none() && node.rights(Some(token)).is_some())
+        };
+        match bearer {
+            Some(token) if keys.is_empty() || is_shared(token) => Credential::Shared(token.to_vec()),
+            Some(token) => keys.verify(token).map_or_else(Credential::Refused, Credential::Signed),
+            None if keys.is_empty() => Credential::None,
+            None => Credential::in_url(request, keys),
+        }
+    }
+
+    /// Proxies and browsers record URLs, so a token there must expire, and be unable to change anything.
+    fn in_url(request: &Parts, keys: &Keys) -> Credential {
+        let mut query = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
+        match query.find(|(name, _)| name == "token").map(|(_, token)| keys.verify(token.as_bytes())) {
+            None => Credential::None,
+            Some(Ok(grant)) if Permissions::READ.has(grant.rights.anywhere()) => Credential::Signed(grant),
+            Some(Ok(_)) => Credential::Refused("a token in a URL may only have the right `read`".to_owned()),
+            Some(Err(why)) => Credential::Refused(why),
+        }
+    }
+}
+
 /// The client of a request. Its rights are looked up at each use, so that a long response ends when its token does.
 #[derive(Clone)]
 pub(crate) struct Client {
     node: Node,
-    token: Option<Vec<u8>>,
+    keys: Arc<Keys>,
+    credential: Credential,
     exposure: Exposure,
     trusts_host: bool,
 }
 
 impl Client {
-    pub(crate) fn of(request: &Parts, node: &Node, origins: &Origins) -> Client {
-        let token = request.headers.get(header::AUTHORIZATION).and_then(|value| {
-            let (scheme, token) = value.as_bytes().split_at_checked("bearer ".len())?;
-            scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii_start().to_vec())
-        });
+    pub(crate) fn of(request: &Parts, node: &Node, origins: &Origins, keys: &Arc<Keys>) -> Client {
         let exposure = request.extensions.get().copied().unwrap_or_default();
         let trusts_host =
             exposure == Exposure::Insecure || host(request).is_none_or(|host| origins.trusts(host));
-        Client { node: node.clone(), token, exposure, trusts_host }
+        Client {
+            node: node.clone(),
+            keys: Arc::clone(keys),
+            credential: Credential::of(request, node, keys),
+            exposure,
+            trusts_host,
+        }
+    }
+
+    /// Keeps only the rights to one channel. Each pattern would take kilobytes for as long as a live read lasts.
+    pub(crate) fn for_channel(mut self, channel: &ChannelName) -> Client {
+        if let Credential::Signed(grant) = &mut self.credential {
+            grant.rights = grant.rights.on(channel).into();
+        }
+        self
+    }
+
+    pub(crate) fn is_signed(&self) -> bool {
+        matches!(self.credential, Credential::Signed(_))
+    }
+
+    /// The time until its token expires.
+    pub(crate) fn time_left(&self) -> Duration {
+        if let Credential::Signed(grant) = &self.credential { grant.time_left() } else { Duration::MAX }
     }
 
     pub(crate) fn rights(&self) -> Result<Rights, Refusal> {
-        let refuse = |message| {
+        let refuse = |message: &str| {
             Refusal::new(StatusCode::UNAUTHORIZED, "token", message).with(header::WWW_AUTHENTICATE, "Bearer")
         };
         let is_public = self.exposure == Exposure::Network;
-        match (self.node.rights(None), &self.token) {
+        let anonymous = self.node.rights(None);
+        let has_tokens = anonymous.is_none();
+        match (anonymous.filter(|_| self.keys.is_empty()), &self.credential) {
+            (_, Credential::Signed(grant)) => self.keys.rights(grant).map_err(refuse),
+            (_, Credential::Refused(why)) => Err(refuse(why)),
             (Some(_), _) if is_public => {
                 Err(refuse("other machines need a token, and the node has none any more"))
             }
@@ -166,17 +236,21 @@ impl Client {
             (Some(_), _) => Err(Refusal::forbidden(
                 "a node without a token answers only to localhost, an IP address, or the host of an allowed origin",
             )),
-            (None, None) => Err(refuse("the node needs a token: send it as `Authorization: Bearer TOKEN`")),
-            (None, Some(token))
+            (None, Credential::None) => {
+                Err(refuse("the node needs a token: send it as `Authorization: Bearer TOKEN`"))
+            }
+            (None, Credential::Shared(token))
                 if is_public && Token::new(token).is_ok_and(|token| token.weakness().is_some()) =>
             {
                 Err(refuse(
                     "others could guess this token, so it is not accepted beyond loopback; `netchan token` makes a strong one",
                 ))
             }
-            (None, Some(token)) => {
-                self.node.rights(Some(token)).ok_or_else(|| refuse("the node does not accept this token"))
-            }
+            (None, Credential::Shared(token)) => self
+                .node
+                .rights(Some(token))
+                .filter(|_| has_tokens)
+                .ok_or_else(|| refuse("the node does not accept this token")),
         }
     }
 

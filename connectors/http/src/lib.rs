@@ -3,6 +3,7 @@
 
 mod access;
 mod cache;
+mod jwt;
 mod limits;
 mod listen;
 #[doc(hidden)]
@@ -13,6 +14,7 @@ mod page;
 mod response;
 mod server;
 mod service;
+mod slots;
 mod stall;
 mod stream;
 mod tls;

@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-/// Connections of a server.
-pub(crate) const MAX_CONNECTIONS: usize = 4096;
+/// Connections of a server, unless the program sets another number.
+pub(crate) const MAX_CONNECTIONS: usize = 16_384;
+/// Patterns in a signed token.
+pub(crate) const MAX_PATTERNS: usize = 64;
+/// Keys for signed tokens, and the least bytes of each (RFC 7518, section 3.2).
+pub(crate) const MAX_KEYS: usize = 16;
+pub(crate) const MIN_KEY: usize = 32;
 /// Bytes of a request's line and headers.
 pub(crate) const MAX_HEAD: usize = 32 << 10;
 /// Bytes of a request's body, which is the most that a record can have.
@@ -22,3 +27,5 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const LONG_POLL: Duration = Duration::from_secs(20);
 /// The longest silence between server-sent events.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
+/// The time for finding the length of a response in HTTP/1.0. nginx waits 60 seconds for its headers.
+pub(crate) const MEASURING: Duration = Duration::from_secs(30);

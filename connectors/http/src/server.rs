@@ -1,6 +1,5 @@
 //! An HTTP/1.1 server for a [`Service`], with TLS and limits on its connections.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,11 +7,12 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use hyper::Request;
 use hyper::body::Incoming;
+use hyper::header::{ACCEPT, CONNECTION};
 use hyper::http::uri::Scheme;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use netchan::{Error, ErrorKind};
 use rustix::process::{Resource, getrlimit};
@@ -27,8 +27,9 @@ use crate::access::Exposure;
 use crate::limits::{EVENT, MAX_CONNECTIONS, MAX_HEAD, TIMEOUT};
 use crate::listen;
 use crate::metrics::{health, ready};
-use crate::response::{Refusal, Response};
+use crate::response::{Refusal, Response, WithHeaders};
 use crate::service::Service;
+use crate::slots::{Crowded, Slot, Slots};
 use crate::stall::WriteTimeout;
 use crate::tls::Certificate;
 
@@ -38,6 +39,7 @@ const DESCRIPTORS_PER_CONNECTION: u64 = 6;
 /// A port that serves a [`Service`]. Dropping it closes all connections.
 ///
 /// It can listen before the node is started. Then `/healthz` answers during a long start, and other requests get 503.
+/// The connection of an `EventSource` is closed in place of any 503, so that the browser tries again.
 #[derive(Debug)]
 pub struct Server {
     address: SocketAddr,
@@ -66,7 +68,9 @@ impl ServerBuilder {
         ServerBuilder { insecure, ..self }
     }
 
-    /// Closes new connections while this many are open. The default is 4,096, or a sixth of the process's limit of open files if that is less.
+    /// Closes new connections while this many are open. Readers get seven eighths of them, and the rest is kept for writes and monitoring.
+    ///
+    /// The default is 16,384, or a sixth of the process's limit of open files if that is less.
     pub fn max_connections(self, max_connections: usize) -> ServerBuilder {
         ServerBuilder { max_connections, ..self }
     }
@@ -89,9 +93,14 @@ impl ServerBuilder {
             true if self.insecure => Exposure::Insecure,
             true => Exposure::Network,
         };
-        let shared =
-            Arc::new(Shared { certificate, exposure, service: OnceLock::new(), stopping: SetOnce::new() });
-        let task = tokio::spawn(Arc::clone(&shared).accept(listener, self.max_connections));
+        let shared = Arc::new(Shared {
+            slots: Arc::new(Slots::new(self.max_connections)),
+            certificate,
+            exposure,
+            service: OnceLock::new(),
+            stopping: SetOnce::new(),
+        });
+        let task = tokio::spawn(Arc::clone(&shared).accept(listener));
         Ok(Server { address, shared, task })
     }
 }
@@ -119,13 +128,15 @@ impl Server {
     /// # Errors
     /// [`ErrorKind::Denied`] if other machines can connect and the node has no token; [`ErrorKind::Config`] at a second call.
     pub fn serve(&self, service: Service) -> Result<(), Error> {
-        if self.shared.exposure == Exposure::Network && service.node().rights(None).is_some() {
+        if self.shared.exposure == Exposure::Network && service.is_open_to_all() {
             return Err(listen::exposed("HTTP", self.address, "the node has no token"));
         }
         self.shared
             .service
-            .set(service)
-            .map_err(|_| Error::new(ErrorKind::Config, "the server has a service already"))
+            .set(service.clone())
+            .map_err(|_| Error::new(ErrorKind::Config, "the server has a service already"))?;
+        service.traffic().add_server(&self.shared.slots);
+        Ok(())
     }
 
     /// Reads the files of the certificate again, and blocks for that. New connections use them.
@@ -155,6 +166,7 @@ impl Drop for Server {
 
 #[derive(Debug)]
 struct Shared {
+    slots: Arc<Slots>,
     certificate: Option<Certificate>,
     exposure: Exposure,
     service: OnceLock<Service>,
@@ -166,51 +178,48 @@ impl Shared {
         if self.certificate.is_some() { Scheme::HTTPS } else { Scheme::HTTP }
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener, max_connections: usize) {
-        let (mut connections, mut was_full) = (JoinSet::new(), false);
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let mut connections = JoinSet::new();
         loop {
-            let socket = tokio::select! {
+            let (socket, slot) = tokio::select! {
                 biased;
                 _ = self.stopping.wait() => break,
-                Some(ended) = connections.join_next() => {
-                    if let Ok(Err(error)) = ended {
-                        tracing::debug!(%error, "an HTTP connection failed");
-                    }
-                    continue;
-                }
-                socket = listen::accept(&listener) => socket,
+                accepted = async { (listen::accept(&listener).await, self.slots.take().await) } => accepted,
             };
-            let is_full = connections.len() >= max_connections;
-            if !is_full {
-                connections.spawn(Arc::clone(&self).connection(socket));
-            } else if !was_full {
-                tracing::warn!("{max_connections} HTTP connections are open: closing new ones");
-            }
-            was_full = is_full;
+            while connections.try_join_next().is_some() {}
+            let (shared, Some(slot)) = (Arc::clone(&self), slot) else { continue };
+            connections.spawn(async move {
+                let ended = tokio::select! {
+                    biased;
+                    ended = shared.connection(socket, &slot) => ended,
+                    () = slot.wanted_back() => Ok(()),
+                };
+                ended.unwrap_or_else(|error| tracing::debug!(%error, "an HTTP connection failed"));
+            });
         }
         drop(listener);
         while connections.join_next().await.is_some() {}
     }
 
-    async fn connection(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
+    async fn connection(&self, socket: TcpStream, slot: &Slot) -> io::Result<()> {
         socket.set_nodelay(true)?;
         let socket = WriteTimeout::new(socket);
         match self.certificate.as_ref().map(Certificate::acceptor) {
             Some(tls) => {
-                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??)).await
+                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??), slot).await
             }
-            None => self.requests(Box::new(socket)).await,
+            None => self.requests(Box::new(socket), slot).await,
         }
     }
 
-    async fn requests(&self, socket: Box<dyn Socket>) -> io::Result<()> {
+    async fn requests(&self, socket: Box<dyn Socket>, slot: &Slot) -> io::Result<()> {
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(TIMEOUT)
                 .max_buf_size(2 * EVENT)
                 .max_header_size(MAX_HEAD)
-                .serve_connection(TokioIo::new(socket), service_fn(|request| self.respond(request)))
+                .serve_connection(TokioIo::new(socket), service_fn(|request| self.respond(request, slot)))
         );
         tokio::select! {
             biased;
@@ -220,17 +229,26 @@ impl Shared {
         connection.await.map_err(io::Error::other)
     }
 
-    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response, Infallible> {
-        let Some(mut service) = self.service.get().cloned() else {
-            return Ok(match request.uri().path() {
-                "/healthz" => health(),
-                "/ready" => ready(None, true),
-                _ => Refusal::unavailable("the node is starting").into_response(),
-            });
-        };
+    async fn respond(&self, mut request: Request<Incoming>, slot: &Slot) -> io::Result<Response> {
+        let is_event_source =
+            request.headers().get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
+        let may_stay = slot.admits(&request);
+        if !may_stay {
+            request.extensions_mut().insert(Crowded);
+        }
         request.extensions_mut().insert(self.exposure);
         request.extensions_mut().insert(self.scheme());
-        service.call(request).await
+        let Ok(response) = match (self.service.get(), request.uri().path()) {
+            (Some(service), _) => service.clone().call(request).await,
+            (None, "/healthz") => Ok(health()),
+            (None, "/ready") => Ok(ready(None, true)),
+            (None, _) => Ok(Refusal::unavailable("the node is starting").into_response()),
+        };
+        // A browser connects again after a closed connection, but never after an error status.
+        if is_event_source && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            return Err(io::Error::other("an event stream cannot be served now"));
+        }
+        Ok(if may_stay { response } else { response.with(CONNECTION, "close") })
     }
 }
 

@@ -17,12 +17,14 @@ use netchan::{ChannelName, Error, ErrorKind, Node, Permissions};
 use percent_encoding::percent_decode_str;
 
 use crate::access::{Client, Origins, preflight};
+use crate::jwt::Keys;
 use crate::limits::LONG_POLL;
-use crate::metrics::{Monitor, health, ready};
+use crate::metrics::{MetricsServer, Monitor, Traffic, health, ready};
 use crate::overview::Overview;
 use crate::page;
 use crate::response::{Body, Refusal, Response, WithHeaders};
-use crate::stream::{Streams, Upload};
+use crate::slots::Crowded;
+use crate::stream::{EXPOSED, Streams, Upload};
 
 /// The routes of a node: its channels, its page and its metrics. Cheap to clone.
 ///
@@ -44,7 +46,7 @@ pub struct ServiceBuilder {
 }
 
 impl ServiceBuilder {
-    /// Lets the pages of this site make requests: `https://app.example.com`, or `*` for all sites. It can be repeated.
+    /// Lets the pages of this site make requests: `https://app.example.com`, or `*` for all sites. It can be repeated. Only a site that is named may send cookies.
     ///
     /// A node without a token answers only to `localhost`, IP addresses, and the hosts of these origins.
     pub fn allow_origin(mut self, origin: impl Into<String>) -> ServiceBuilder {
@@ -68,11 +70,14 @@ impl ServiceBuilder {
         if !(Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&long_poll) {
             return Err(Error::new(ErrorKind::Config, "a long poll must last between 100 ms and an hour"));
         }
+        let traffic = Traffic::default();
         Ok(Service(Arc::new(Routes {
             origins: Origins::new(&origins)?,
-            monitor: Monitor::new(&node),
+            monitor: Monitor::new(&node, Some(traffic.clone())),
             overview: Overview::new(&node),
-            streams: Streams::new(&node, long_poll),
+            streams: Streams::new(&node, long_poll, traffic.live_reads.clone()),
+            keys: Arc::default(),
+            traffic,
             node,
         })))
     }
@@ -89,8 +94,28 @@ impl Service {
         self.0.streams.end_live_reads();
     }
 
-    pub(crate) fn node(&self) -> &Node {
-        &self.0.node
+    /// Accepts JSON Web Tokens that are signed with HS256 and one of these keys. `docs/web-apps.md` describes their claims.
+    ///
+    /// From then on requests need a token, also if the node has none, so call it before you serve. A later call replaces the keys, and
+    /// responses whose key is gone get no more records.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] unless there are 1 to 16 keys of at least 32 bytes, and the feature `jwt` is on. The keys from before then remain.
+    pub fn set_jwt_keys(&self, keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<(), Error> {
+        self.0.keys.set(keys.into_iter().map(|key| key.as_ref().into()).collect())
+    }
+
+    /// Has `server` report on the node and on this service. Call it in place of [`MetricsServer::serve`].
+    pub fn report_to(&self, server: &MetricsServer) {
+        server.serve_monitor(self.0.monitor.clone());
+    }
+
+    pub(crate) fn is_open_to_all(&self) -> bool {
+        self.0.node.rights(None).is_some() && self.0.keys.is_empty()
+    }
+
+    pub(crate) fn traffic(&self) -> &Traffic {
+        &self.0.traffic
     }
 }
 
@@ -119,6 +144,8 @@ where
 struct Routes {
     node: Node,
     origins: Origins,
+    keys: Arc<Keys>,
+    traffic: Traffic,
     monitor: Monitor,
     overview: Overview,
     streams: Streams,
@@ -143,8 +170,10 @@ impl Routes {
         if let Some(origin) = self.origins.allowed(&request) {
             response = response
                 .with(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin)
-                .with(header::ACCESS_CONTROL_EXPOSE_HEADERS, "*");
+                .with(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED)
+                .with_flag(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, self.origins.names(origin));
         }
+        self.traffic.count(&request.method, response.status());
         Ok(response)
     }
 
@@ -157,9 +186,12 @@ impl Routes {
         let path = path.map_err(|_| Refusal::invalid("the path is not UTF-8"))?;
         let channel =
             |prefix| path.strip_prefix(prefix).map(|name| ChannelName::new(name).map_err(Refusal::invalid));
-        let client = Client::of(request, &self.node, &self.origins);
-        if let Some(name) = channel("/v1/stream/") {
-            return self.streams.respond(client, name?, request, body).await;
+        let client = Client::of(request, &self.node, &self.origins, &self.keys);
+        if let Some(name) = channel("/v1/stream/").transpose()? {
+            if request.method == Method::GET && request.extensions.get::<Crowded>().is_some() {
+                return Err(Refusal::unavailable("the node has too many readers; try again"));
+            }
+            return self.streams.respond(client.for_channel(&name), name, request, body).await;
         }
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return Err(Refusal::method("GET, HEAD"));
@@ -177,7 +209,7 @@ impl Routes {
             "/metrics" => {
                 Err(Refusal::forbidden("metrics need the rights `read` and `status` for all channels"))
             }
-            "/v1/node" => self.overview.get(client.rights()?, request.uri.query().unwrap_or_default()).await,
+            "/v1/node" => self.overview.get(&client, request.uri.query().unwrap_or_default()).await,
             path => page::get(path)
                 .ok_or_else(|| Refusal::not_found("there is no such path; channels are at /v1/stream/NAME")),
         }

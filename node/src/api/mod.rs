@@ -3,6 +3,9 @@
 //! They are written once for all runtimes. A [`Runtime`](crate::driver::Runtime) decides how to wait, and whether a method
 //! returns a future or blocks until it has the result.
 
+#[doc(hidden)]
+pub use crate::server::gateway;
+
 pub mod blocking;
 mod failure;
 mod handles;

@@ -21,6 +21,7 @@
 //! | `job_queue`, `job_result` | jobs that may block, and their results |
 //! | `run` | log data that is being sent, and positions in it |
 //! | `error_frame`, `log` | errors as the peer gets them; what is logged |
+//! | `gateway` | reading and producing without a connection, for the HTTP connector |
 //! | `dial_out` | a node that connects to its peers, instead of being connected to |
 
 mod call_finder;
@@ -30,6 +31,7 @@ mod cursors;
 mod dial_out;
 mod error_frame;
 mod filtering;
+pub mod gateway;
 mod job_queue;
 mod job_result;
 mod job_streams;

@@ -5,7 +5,7 @@
 //! written, or durable.
 
 mod acks;
-mod disk;
+pub(super) mod disk;
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -31,7 +31,7 @@ use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;
 
 /// Finds out where reading begins in a log. Blocks.
-fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, ErrorFrame> {
+pub(super) fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, ErrorFrame> {
     let resolved = match log.resolve(start) {
         // A log that has failed does not grow. Once it is opened again, it may have the offset.
         Err(LogError::BeyondEnd { .. }) if log.poisoned().is_some() => {

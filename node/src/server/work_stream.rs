@@ -161,7 +161,7 @@ impl WorkStream {
             waker: Waker::from(Arc::clone(&ready)),
             ready,
             may_claim: work.room == 0,
-            listed: shared.list_stream(ReaderKind::Reads, &work.name),
+            listed: shared.list_stream(ReaderKind::Reads, &work.name).of_worker(),
             work,
         };
         stream.open(shared);

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::borrowed::Run;
+use super::borrowed::{RecordBatch, Run};
 use super::compression::Compression;
 use super::header::{BatchError, BatchHeader, HEADER_LEN, PRODUCER_PREFIX, RAW_PREFIX, RECORD_PREFIX};
 use super::record::{NO_KEY, Record, TAG_PREFIX, TAGGED, Tags, take_word};
 use crate::crc::crc32c;
 use crate::limits::MAX_BODY;
-use crate::types::{Offset, ProducerId, Timestamp};
+use crate::types::{ChannelName, Offset, Position, ProducerId, Timestamp};
 
 /// A batch whose checksums have been verified. Cheap to clone.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
@@ -69,11 +69,7 @@ impl Batch {
     /// Iterates over the records. Their payloads are slices of the batch's bytes, or of the decompressed
     /// body. If decompression fails, the iterator returns that error and ends.
     pub fn records(&self) -> Records {
-        let (body, failed) = match records_of(&self.header, &self.stored) {
-            Ok(body) => (body, None),
-            Err(error) => (Bytes::new(), Some(error)),
-        };
-        Records { header: self.header, body, failed, at: 0, index: 0, min_time: 0, min_offset: 0 }
+        Records::of(self.header, &self.stored)
     }
 }
 
@@ -126,6 +122,33 @@ impl Iterator for Records {
 }
 
 impl Records {
+    /// The records of the batch at the beginning of `stored`, whose checksums the caller has verified.
+    #[doc(hidden)]
+    pub fn of(header: BatchHeader, stored: &Bytes) -> Records {
+        let (body, failed) = match records_of(&header, stored) {
+            Ok(body) => (body, None),
+            Err(error) => (Bytes::new(), Some(error)),
+        };
+        Records { header, body, failed, at: 0, index: 0, min_time: 0, min_offset: 0 }
+    }
+
+    /// Takes up to `most` records that are not before `from`. Returns them with the position after them.
+    #[doc(hidden)]
+    pub fn take_batch(
+        &mut self,
+        channel: &ChannelName,
+        from: Position,
+        most: usize,
+    ) -> Result<Option<(RecordBatch, Position)>, BatchError> {
+        while self.next_if(|offset, _| offset < from.offset).is_some() {}
+        let Some(first) = self.next().transpose()? else { return Ok(None) };
+        let (mut last, mut batch) = (first.offset, RecordBatch::new(channel.clone(), first));
+        if let Some(run) = self.take_run(most.saturating_sub(1), |_, _| true) {
+            (batch.rest, last) = run;
+        }
+        Ok(Some((batch, Position { epoch: self.header.epoch, offset: last.plus(1), ..from })))
+    }
+
     /// Whether all records have been returned.
     #[must_use]
     #[inline]

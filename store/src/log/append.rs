@@ -90,16 +90,28 @@ impl Log {
         batch: &Batch,
         if_next: Option<Offset>,
     ) -> Result<Appended, AppendError> {
-        let (first, clock) = (batch.header().base_offset.0, &*self.0.env.options.clock);
+        let first = batch.header().base_offset.0;
         let mut atomic = AtomicBatch::of_producer(claim.producer, first);
         for record in published_records(batch)? {
             atomic
                 .push(&record.as_ref())
                 .map_err(|_| AppendError::NotPublishable { why: "it is too large for an append" })?;
         }
+        self.append_claimed(claim, first, &mut atomic, if_next)
+    }
+
+    /// As [`append_atomic_batch`](Self::append_atomic_batch), for a batch of the claim's producer that begins with the sequence `first`.
+    #[doc(hidden)]
+    pub fn append_claimed(
+        &self,
+        claim: &Claim,
+        first: u64,
+        atomic: &mut AtomicBatch,
+        if_next: Option<Offset>,
+    ) -> Result<Appended, AppendError> {
         self.0.check_file_limit(atomic.byte_len())?;
         self.0.enqueue(
-            |state| state.append_atomic_batch(claim, first, &mut atomic, if_next, clock),
+            |state| state.append_atomic_batch(claim, first, atomic, if_next, &*self.0.env.options.clock),
             WriteBy::Committer,
         )
     }

@@ -115,6 +115,13 @@ impl StateLog {
         Ok(is_current)
     }
 
+    /// Lets the notes that `put` stores share one sync. They are durable only when this returns.
+    #[doc(hidden)]
+    pub fn with_one_sync<T>(&self, put: impl FnOnce(&StateLog) -> T) -> Result<T, StoreError> {
+        let result = put(&self.deferring_sync());
+        self.sync().map(|()| result)
+    }
+
     /// The notes of a producer in all logs, without pending ones.
     pub fn notes_of(&self, producer: ProducerId) -> BTreeMap<LogId, Note> {
         let notes = self.scan(NOTE).into_iter().filter_map(|(key, value)| {

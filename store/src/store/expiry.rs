@@ -175,6 +175,16 @@ impl Store {
         date.into_iter().chain(idle).min()
     }
 
+    /// Like [`get_open`](Self::get_open), but `None` for a channel that is due to be deleted.
+    #[doc(hidden)]
+    pub fn get_unexpired(&self, name: &ChannelName) -> Option<crate::Log> {
+        let channel = self.channel(name)?;
+        let slot = channel.slot.try_lock().ok()?;
+        slot.log
+            .clone()
+            .filter(|_| !slot.must_delete && self.time_to_expiry(&channel, &slot) != Some(Duration::ZERO))
+    }
+
     /// Deletes the channel if it has expired, or if an earlier deletion is unfinished.
     pub(super) fn delete_if_due(&self, channel: &Channel, slot: &mut Slot) -> Result<(), StoreError> {
         let is_due = |slot: &Slot| self.time_to_expiry(channel, slot) == Some(Duration::ZERO);

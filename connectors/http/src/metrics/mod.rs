@@ -6,6 +6,8 @@ mod monitor;
 mod process;
 mod server;
 mod text;
+mod traffic;
 
 pub(crate) use self::monitor::{Monitor, health, ready};
 pub use self::server::MetricsServer;
+pub(crate) use self::traffic::Traffic;

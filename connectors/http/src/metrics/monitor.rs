@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::format;
 use super::text::Snapshot;
+use super::traffic::Traffic;
 use crate::cache::Cached;
 use crate::members;
 use crate::response::{JSON, Response, plain, typed};
@@ -16,20 +17,20 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// The content type of Prometheus' older text format, which most other collectors read.
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Monitor {
     pub(super) node: Node,
     page: Cached<Bytes>,
 }
 
 impl Monitor {
-    pub(crate) fn new(node: &Node) -> Monitor {
+    pub(crate) fn new(node: &Node, http: Option<Traffic>) -> Monitor {
         let asked = node.clone();
         let page = Cached::new(move || {
-            let node = asked.clone();
+            let (node, http) = (asked.clone(), http.clone());
             async move {
                 let snapshot = Snapshot::take(&node).await.map_err(|error| error.to_string())?;
-                snapshot.text().map(Bytes::from).map_err(|error| error.to_string())
+                snapshot.text(http).map(Bytes::from).map_err(|error| error.to_string())
             }
         });
         Monitor { node: node.clone(), page }

@@ -73,7 +73,11 @@ impl MetricsServer {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn serve(&self, node: &Node) {
-        let _ = self.served.set(Monitor::new(node));
+        self.serve_monitor(Monitor::new(node, None));
+    }
+
+    pub(crate) fn serve_monitor(&self, monitor: Monitor) {
+        let _ = self.served.set(monitor);
     }
 }
 

@@ -17,6 +17,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::gauge::{encode_gauge, unix_seconds};
 use super::process::Process;
+use super::traffic::Traffic;
 use crate::members::state;
 
 /// Channels, cursors and groups of workers with metrics of their own. With more, the page would have megabytes.
@@ -81,11 +82,14 @@ impl Snapshot {
         Ok(Snapshot { status, channels, omitted, groups, members })
     }
 
-    pub(super) fn text(self) -> Result<String, fmt::Error> {
+    pub(super) fn text(self, http: Option<Traffic>) -> Result<String, fmt::Error> {
         let mut process = Registry::with_prefix("process");
         process.register_collector(Box::new(Process::read(self.status.started)));
         let mut node = Registry::with_prefix("netchan");
         node.register_collector(Box::new(self));
+        if let Some(http) = http {
+            node.register_collector(Box::new(http));
+        }
         let mut page = String::new();
         text::encode_registry(&mut page, &node)?;
         text::encode_registry(&mut page, &process)?;

@@ -1,6 +1,7 @@
 //! `/v1/node`: the state of the node as JSON, for its page. A token sees what it would see on the wire.
 
 mod selection;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,34 +16,59 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use self::selection::{Channel, Selection};
+use crate::access::Client;
 use crate::cache::Cached;
 use crate::members;
 use crate::response::{JSON, Refusal, Response, typed};
 
 #[derive(Debug)]
-pub(crate) struct Overview(Cached<Arc<Snapshot>>);
+pub(crate) struct Overview {
+    node: Node,
+    snapshot: Cached<Arc<Snapshot>>,
+}
 
 impl Overview {
     pub(crate) fn new(node: &Node) -> Overview {
-        let (node, last) = (node.clone(), Arc::new(Mutex::new(Arc::<Snapshot>::default())));
-        Overview(Cached::new(move || {
-            let (node, last) = (node.clone(), Arc::clone(&last));
+        let (asked, last) = (node.clone(), Arc::new(Mutex::new(Arc::<Snapshot>::default())));
+        let snapshot = Cached::new(move || {
+            let (node, last) = (asked.clone(), Arc::clone(&last));
             async move {
                 let mut last = last.lock().await;
                 *last = Arc::new(Snapshot::take(&node, &last).await.map_err(|error| error.to_string())?);
                 Ok(Arc::clone(&last))
             }
-        }))
+        });
+        Overview { node: node.clone(), snapshot }
     }
 
-    pub(crate) async fn get(&self, rights: Rights, query: &str) -> Result<Response, Refusal> {
+    pub(crate) async fn get(&self, client: &Client, query: &str) -> Result<Response, Refusal> {
+        let rights = client.rights()?;
         if !rights.anywhere().has(Permissions::READ) && !rights.anywhere().has(Permissions::STATUS) {
             return Err(Refusal::forbidden("the token lacks the right `read` or `status`"));
         }
         let selection = Selection::parse(query)?;
-        let snapshot = self.0.get().await.map_err(Refusal::unavailable)?;
+        let mut settings = Value::Null;
+        if let Some(name) = selection.channel.as_ref().and_then(|name| ChannelName::new(name).ok()) {
+            match client.require(Permissions::READ, &name) {
+                Ok(()) => {
+                    settings = self
+                        .node
+                        .settings(format!("./{name}"))
+                        .await
+                        .ok()
+                        .map(|it| settings::json(&it.settings, it.content.as_ref()))
+                        .into()
+                }
+                Err(refusal) if client.is_signed() => return Err(refusal),
+                // Earlier releases answer a grant with empty lists.
+                Err(_) => {}
+            }
+        }
+        let snapshot = self.snapshot.get().await.map_err(Refusal::unavailable)?;
         // Many channels take too long for a thread that serves records.
-        let text = tokio::task::spawn_blocking(move || snapshot.json(&rights, &selection).to_string()).await;
+        let text =
+            tokio::task::spawn_blocking(move || snapshot.json(&rights, &selection, settings).to_string())
+                .await;
         Ok(typed(StatusCode::OK, JSON, text.map_err(Refusal::unavailable)?))
     }
 }
@@ -57,6 +83,8 @@ struct Snapshot {
     /// The time since the snapshot before.
     span: Duration,
     readers: Vec<ReaderInfo>,
+    /// The ids of the readers that are workers, in order.
+    workers: Vec<u64>,
     cursors: Vec<CursorInfo>,
     groups: Vec<GroupInfo>,
 }
@@ -79,6 +107,7 @@ impl Snapshot {
             status,
             channels: node.channels("").await?.into_iter().map(grown).collect(),
             readers: node.readers("").await?.readers,
+            workers: node.gateway().map(|gateway| gateway.workers()).unwrap_or_default(),
             cursors: node.cursors("").await?,
             groups: node.groups("").await?,
         })
@@ -89,7 +118,7 @@ impl Snapshot {
         found.ok().map(|index| &self.channels[index].info)
     }
 
-    fn json(&self, rights: &Rights, selection: &Selection) -> Value {
+    fn json(&self, rights: &Rights, selection: &Selection, settings: Value) -> Value {
         let (status, sees_node) = (&self.status, rights.sees_all(Permissions::STATUS));
         let counter = |counter| status.counters.get(counter).filter(|_| sees_node);
         let members = self.members.iter().filter(|_| rights.anywhere().has(Permissions::READ));
@@ -103,6 +132,7 @@ impl Snapshot {
             "volume_total": counter(Counter::VOLUME_TOTAL),
             "bucket": self.bucket.as_ref().filter(|_| sees_node).map(bucket),
         });
+        all["settings"] = settings;
         all["members"] = members.map(members::json).collect();
         self.add_channels(&mut all, rights, selection);
         self.add_consumers(&mut all, rights, selection);
@@ -160,6 +190,7 @@ impl Snapshot {
             "id": reader.id,
             "channel": reader.channel.as_str(),
             "kind": if reader.kind == ReaderKind::Reads { "receiver" } else { "publisher" },
+            "worker": self.workers.binary_search(&reader.id).is_ok(),
             "peer": reader.peer,
             "since": time(reader.since),
             "records": reader.records,

@@ -21,7 +21,7 @@ pub(super) struct Channel {
 #[derive(Debug, Default)]
 pub(super) struct Selection {
     page: Option<usize>,
-    channel: Option<String>,
+    pub(super) channel: Option<String>,
     /// In lower case.
     search: String,
     /// The highest come first. Without it, they are in the order of names.

@@ -148,7 +148,7 @@ impl Append {
         let Found { state, info } = found;
         let mut producer = None;
         if let Some(id) = self.producer {
-            let writer = producer.insert(state.writers.lock(id, channel.sender()).await?);
+            let writer = producer.insert(channel.writer(&state.writers, id).await?);
             if let Some(last) = repeated(&self.progress, writer.last.as_ref(), info.sealed)? {
                 return self
                     .finish(StatusCode::NO_CONTENT, channel, found, last, None)
@@ -166,15 +166,14 @@ impl Append {
             state.is_stale.store(true, Ordering::Relaxed);
         }
         let next = match producer {
-            Some(writer) => writer.store(&records, if_next, Some(&self.progress)).await?.next,
+            Some(writer) => writer.store(&records, if_next, Some(&self.progress)).await?,
             None if records.is_empty() => None,
-            None if self.is_ordered() => match state.writers.lock(notes::sequencer(), channel.sender()).await
-            {
+            None if self.is_ordered() => match channel.writer(&state.writers, notes::sequencer()).await {
                 // A request with a `Stream-Seq` was refused for that already. One that closes can do without a note.
                 Err(error) if error.kind() == ErrorKind::Forgotten => {
                     Some(store_plain(channel, state, &records, if_next).await?.offset)
                 }
-                writer => writer?.store(&records, if_next, Some(&self.progress)).await?.next,
+                writer => writer?.store(&records, if_next, Some(&self.progress)).await?,
             },
             None => {
                 let end = store_plain(channel, state, &records, if_next).await?;
@@ -195,14 +194,13 @@ impl Append {
         }
         let own = &state.config.media_type;
         let advice = || format!("this channel needs the header `Content-Type: {}`", own.0);
-        match &self.media_type {
-            Err(refusal) => Err(refusal.clone()),
-            Ok(None) => Err(Refusal::invalid(advice())),
-            Ok(Some(given)) if given != own => Err(Refusal::conflict(advice())),
-            Ok(Some(_)) => Some(payload.records(own)?)
-                .filter(|records| !records.is_empty())
-                .ok_or_else(|| Refusal::invalid("the array is empty")),
-        }
+        let records = match self.media_type.as_ref().map_err(Refusal::clone)? {
+            None => return Err(Refusal::invalid(advice())),
+            Some(given) if given == own => payload.records(own)?,
+            Some(given) if given.is_json_lines() && own.is_json() => payload.json_lines()?,
+            Some(_) => return Err(Refusal::conflict(advice())),
+        };
+        if records.is_empty() { Err(Refusal::invalid("the body has no records")) } else { Ok(records) }
     }
 
     /// Checks the request's conditions. Returns the offset that its first record must get.
@@ -216,7 +214,7 @@ impl Append {
             return Err(Refusal::conflict("the channel can never be closed").into());
         }
         if !self.progress.stream_seq.is_empty() && !info.sealed {
-            let last = state.writers.lock(notes::sequencer(), channel.sender()).await?.last;
+            let last = channel.writer(&state.writers, notes::sequencer()).await?.last;
             if let Some(last) = last.filter(|last| last.stream_seq >= self.progress.stream_seq) {
                 return Err(
                     Refusal::conflict(format!("Stream-Seq must sort after {:?}", last.stream_seq)).into()
@@ -242,13 +240,18 @@ impl Append {
         if stored.closes {
             next = Some(channel.node.seal(&channel.target).await?);
         } else if self.producer.is_some() && !stored.stream_seq.is_empty() && !info.sealed {
-            let sequencer = state.writers.lock(notes::sequencer(), channel.sender()).await?;
+            let sequencer = channel.writer(&state.writers, notes::sequencer()).await?;
             if sequencer.last.as_ref().is_none_or(|last| last.stream_seq < stored.stream_seq) {
                 sequencer.store(&[], None, Some(stored)).await?;
             }
         }
+        // A request without new records has not counted as a use of the channel yet.
+        let end = match next.filter(|_| !stored.closes) {
+            Some(next) => channel.peek_position(state.log, next).await?,
+            None => end(channel, state, next).await?,
+        };
         let response = empty(status)
-            .with(NEXT_OFFSET, StreamOffset(end(channel, state, next).await?))
+            .with(NEXT_OFFSET, StreamOffset(end))
             .with_flag(CLOSED, stored.closes || info.sealed);
         Ok(match self.producer {
             Some(_) => response.with(PRODUCER_EPOCH, stored.epoch).with(PRODUCER_SEQ, stored.sequence),
@@ -310,8 +313,8 @@ async fn store_plain(
     if_next: Option<Offset>,
 ) -> Result<Position, Error> {
     if !channel.node.is_holder() {
-        let writer = state.writers.lock(notes::plain(), channel.sender()).await?;
-        return end(channel, state, writer.store(records, if_next, None).await?.next).await;
+        let writer = channel.writer(&state.writers, notes::plain()).await?;
+        return end(channel, state, writer.store(records, if_next, None).await?).await;
     }
     let sender = channel.sender().open().await?;
     let append = sender.append(records.iter().copied());

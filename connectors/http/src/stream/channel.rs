@@ -7,15 +7,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use netchan::{
-    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Offset, Position, Receiver,
-    ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
+    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Note, Offset, Position,
+    ProducerId, Receiver, ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
 };
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore};
 use tokio::time::Instant;
 
+use super::disk::Disk;
 use super::headers::MediaType;
 use super::notes::{self, Config, Expiry};
-use super::writer::Writers;
+use super::writer::{Producer, Writer, Writers};
 use crate::response::JSON;
 
 /// How long a request waits for a program that is taking over the data directory.
@@ -35,6 +36,7 @@ pub(super) struct Channel {
     state: Mutex<Option<Arc<State>>>,
     used: Mutex<Instant>,
     kept_writers: Arc<Semaphore>,
+    pub(super) disk: Arc<Disk>,
 }
 
 #[derive(Debug)]
@@ -48,8 +50,8 @@ pub(super) struct State {
     pub(super) writers: Writers,
     /// A sender that appends to the log directly. All its records have this epoch.
     pub(super) sender: Mutex<Option<(Sender, Epoch)>>,
-    /// Where a response was last broken off. A retry ends there, so that the read after it gets the reason.
-    pub(super) obstacle: Mutex<Option<Offset>>,
+    /// Where a response was last broken off, and its filter. A retry ends there, so that the read after it gets the reason.
+    pub(super) obstacle: Mutex<Option<(Offset, Option<String>)>>,
     /// The next request must load it again.
     pub(super) is_stale: AtomicBool,
 }
@@ -57,13 +59,33 @@ pub(super) struct State {
 /// A channel as it is now.
 pub(super) struct Found {
     pub(super) state: Arc<State>,
-    pub(super) info: LogInfo,
+    pub(super) info: LogEnd,
+}
+
+pub(super) struct LogEnd {
+    pub(super) id: LogId,
+    pub(super) next: Offset,
+    pub(super) sealed: bool,
 }
 
 impl Channel {
-    pub(super) fn new(node: Node, name: ChannelName, kept_writers: Arc<Semaphore>) -> Channel {
+    pub(super) fn new(
+        node: Node,
+        name: ChannelName,
+        kept_writers: Arc<Semaphore>,
+        disk: Arc<Disk>,
+    ) -> Channel {
         let (target, used) = (format!("./{name}"), Mutex::new(Instant::now()));
-        Channel { node, name, target, turn: RwLock::default(), state: Mutex::default(), used, kept_writers }
+        Channel {
+            node,
+            name,
+            target,
+            turn: RwLock::default(),
+            state: Mutex::default(),
+            used,
+            kept_writers,
+            disk,
+        }
     }
 
     pub(super) fn sender(&self) -> SenderBuilder {
@@ -77,6 +99,30 @@ impl Channel {
     /// The position at an offset, with the epoch that a reader would have there.
     pub(super) async fn position(&self, log: LogId, offset: Offset) -> Result<Position, Error> {
         beginning(&mut self.receiver(Start::Offset(offset)).window(1).open().await?, log)
+    }
+
+    /// Like [`position`](Self::position), but it mostly needs no receiver, which would put the channel's expiry off.
+    pub(super) async fn peek_position(&self, log: LogId, offset: Offset) -> Result<Position, Error> {
+        match self.node.gateway().and_then(|gateway| gateway.position(&self.name, log, offset)) {
+            Some(position) => Ok(position),
+            None => Box::pin(self.position(log, offset)).await,
+        }
+    }
+
+    /// Waits until no other request uses the writer.
+    pub(super) async fn writer(&self, writers: &Writers, id: ProducerId) -> Result<Writer, Error> {
+        writers.lock(id, || Box::pin(self.producer(id))).await
+    }
+
+    async fn producer(&self, id: ProducerId) -> Result<(Producer, Note), Error> {
+        let Some(gateway) = self.node.gateway() else {
+            let sender = self.sender().producer(id).open().await?;
+            let note = sender.producer().await?.note;
+            return Ok((Producer::Sender(sender), note));
+        };
+        let name = self.name.clone();
+        let (producer, note) = self.disk.writes.run(move || gateway.producer(name, id)).await??;
+        Ok((Producer::Log(Box::new(producer), Arc::clone(&self.disk)), note))
     }
 
     /// Keeps the state in memory for a while.
@@ -112,13 +158,21 @@ impl Channel {
 
     async fn check(&self) -> Result<Option<Found>, Error> {
         let Some(state) = self.cached() else { return Ok(None) };
-        let info = self.node.info(&self.target).await?;
+        let info = match self.node.gateway().and_then(|gateway| gateway.end(&self.name, state.log)) {
+            Some((next, sealed)) => LogEnd { id: state.log, next, sealed },
+            None => self.ask_end().await?,
+        };
         Ok((info.id == state.log).then_some(Found { state, info }))
+    }
+
+    async fn ask_end(&self) -> Result<LogEnd, Error> {
+        let LogInfo { id, next, sealed, .. } = self.node.info(&self.target).await?;
+        Ok(LogEnd { id, next, sealed })
     }
 
     /// Brings the state up to date.
     pub(super) async fn load(&self, _alone: &RwLockWriteGuard<'_, ()>) -> Result<Found, Error> {
-        let mut info = self.node.info(&self.target).await.inspect_err(|error| {
+        let mut info = self.ask_end().await.inspect_err(|error| {
             lock(&self.state)
                 .take_if(|_| matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Partitioned { .. }));
         })?;
@@ -133,12 +187,11 @@ impl Channel {
     }
 
     /// Reads the notes. If one says that the channel was to be sealed after its records, it does that.
-    async fn read_state(&self, info: &mut LogInfo) -> Result<State, Error> {
+    async fn read_state(&self, info: &mut LogEnd) -> Result<State, Error> {
         let described = self.node.settings(&self.target).await?;
-        let stored =
-            Config::decode(&self.sender().producer(notes::creator()).open().await?.producer().await?.note)?;
+        let stored = Config::decode(&self.producer(notes::creator()).await?.1)?;
         let writers = Writers::new(Arc::clone(&self.kept_writers));
-        let sequenced = match writers.lock(notes::sequencer(), self.sender()).await {
+        let sequenced = match self.writer(&writers, notes::sequencer()).await {
             Err(error) if error.kind() == ErrorKind::Forgotten => None,
             writer => writer?.last,
         };

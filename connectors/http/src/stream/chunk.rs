@@ -63,6 +63,11 @@ impl Chunk {
         matches!(self.form, Form::Joined) && !self.media_type.is_text()
     }
 
+    /// Returns true if its records are pieces of one text.
+    pub(super) fn is_running_text(&self) -> bool {
+        matches!(self.form, Form::Joined) && self.media_type.is_text()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.bytes.len()
     }

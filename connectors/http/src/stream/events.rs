@@ -1,19 +1,77 @@
 //! Server-sent events. Each has the position after it as its id, so that a browser resumes exactly.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::stream::unfold;
+use hyper::StatusCode;
+use hyper::header::CACHE_CONTROL;
+use netchan::Position;
 use serde_json::json;
 
 use super::headers::StreamOffset;
-use super::reader::{Reader, Stop};
-use crate::response::Refusal;
+use super::read::Read;
+use super::reader::Stop;
+use super::text::Seam;
+use crate::limits::{EVENT, HEARTBEAT};
+use crate::response::{Body, Refusal, Response, WithHeaders, typed};
 
-/// The events for the reader's chunk, and for the reason why that ends.
-pub(super) fn take(reader: &mut Reader, stop: &Stop, cursor: u64) -> Vec<u8> {
-    let (mut out, id) = (Vec::new(), StreamOffset(reader.position).to_string());
-    if !reader.chunk.is_empty() {
-        let data = reader.chunk.take();
-        let data = if reader.chunk.is_binary() { BASE64_STANDARD.encode(data).into_bytes() } else { data };
-        push(&mut out, "data", &data, Some(&id));
+impl Read {
+    pub(super) async fn into_events(mut self) -> Result<Response, Refusal> {
+        let first = Some(self.begin(EVENT, false, HEARTBEAT).await?);
+        let mut response = typed(StatusCode::OK, "text/event-stream", "")
+            .with(CACHE_CONTROL, "no-cache, no-store")
+            .with("x-accel-buffering", "no"); // or nginx would hold events back
+        if self.reader.chunk.is_binary() {
+            response = response.with("stream-sse-data-encoding", "base64");
+        }
+        let events = Events { read: self, first, is_up_to_date: false, seam: None };
+        let parts = unfold(Some(Box::new(events)), |events| async {
+            let mut events = events?;
+            let (part, goes_on) = events.next().await.unwrap_or_else(|refusal| (error(&refusal), false));
+            Some((Ok(part.into()), goes_on.then_some(events)))
+        });
+        Ok(response.map(|_| Body::streamed(parts)))
+    }
+}
+
+struct Events {
+    read: Read,
+    /// The end of the first chunk, until that is sent.
+    first: Option<Stop>,
+    /// The client was told so.
+    is_up_to_date: bool,
+    /// Known from the first text on.
+    seam: Option<Seam>,
+}
+
+impl Events {
+    /// Returns the events for the next chunk, and whether more follow.
+    async fn next(&mut self) -> Result<(Vec<u8>, bool), Refusal> {
+        let read = &mut self.read;
+        let stop = match self.first.take() {
+            Some(stop) => stop,
+            None => read.fill(EVENT, self.is_up_to_date, HEARTBEAT).await?,
+        };
+        let chunk = &mut read.reader.chunk;
+        let mut data = if chunk.is_empty() { Vec::new() } else { chunk.take() };
+        if self.seam.is_none() && !data.is_empty() && chunk.is_running_text() && read.query.filter.is_none() {
+            self.seam = Some(Box::pin(Seam::find(&read.channel, read.start, &data)).await?);
+        }
+        if let Some(seam) = &mut self.seam {
+            data = seam.join(data, matches!(stop, Stop::Closed));
+        } else if chunk.is_binary() {
+            data = BASE64_STANDARD.encode(data).into_bytes();
+        }
+        self.is_up_to_date = matches!(stop, Stop::UpToDate);
+        let goes_on = matches!(stop, Stop::Partial | Stop::UpToDate) && !read.stopping.initialized();
+        Ok((encode(&data, read.reader.position, &stop, read.query.next_cursor()), goes_on))
+    }
+}
+
+/// The events for the data of a chunk, and for the reason why that ends.
+fn encode(data: &[u8], end: Position, stop: &Stop, cursor: u64) -> Vec<u8> {
+    let (mut out, id) = (Vec::new(), StreamOffset(end).to_string());
+    if !data.is_empty() {
+        push(&mut out, "data", data, Some(&id));
     }
     let cursor = cursor.to_string();
     let control = match stop {
@@ -28,7 +86,7 @@ pub(super) fn take(reader: &mut Reader, stop: &Stop, cursor: u64) -> Vec<u8> {
     out
 }
 
-pub(super) fn error(refusal: &Refusal) -> Vec<u8> {
+fn error(refusal: &Refusal) -> Vec<u8> {
     let mut out = Vec::new();
     push(&mut out, "error", refusal.json().to_string().as_bytes(), None);
     out

@@ -19,6 +19,11 @@ pub(super) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id"
 pub(super) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
 pub(super) const PRODUCER_SEQ: HeaderName = HeaderName::from_static("producer-seq");
 
+/// The response headers that pages of allowed origins can read. With cookies, browsers do not take `*` for all.
+pub(crate) const EXPOSED: &str = "Stream-Next-Offset, Stream-Up-To-Date, Stream-Closed, Stream-Cursor, Stream-TTL, Stream-Expires-At, \
+    Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, ETag, Location, Retry-After, \
+    WWW-Authenticate, Allow, *";
+
 /// The largest whole number that JavaScript represents exactly.
 const MAX_NUMBER: u64 = (1 << 53) - 1;
 
@@ -77,6 +82,13 @@ impl MediaType {
 
     pub(super) fn is_json(&self) -> bool {
         self.essence().eq_ignore_ascii_case(JSON)
+    }
+
+    /// No name for this type is registered.
+    pub(super) fn is_json_lines(&self) -> bool {
+        let names =
+            ["application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines"];
+        names.iter().any(|name| self.essence().eq_ignore_ascii_case(name))
     }
 
     pub(super) fn is_text(&self) -> bool {

@@ -1,21 +1,26 @@
 //! `/v1/stream/NAME`: channels in the Durable Streams protocol (spec/31-http.md).
 //!
-//! It uses ordinary senders and receivers, so it also works while another program has the data directory open.
+//! Reads and named producers use the node's gateway. While another program has the data directory open, they use receivers and senders.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `headers`, `query`, `upload` | the parts of a request |
 //! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
 //! | `channel`, `registry` | that state in memory, and the order of writes |
-//! | `chunk`, `reader`, `events`, `read` | GET and HEAD |
+//! | `disk` | the threads for calls that block |
+//! | `source`, `filter`, `chunk`, `reader` | the records of a read |
+//! | `read`, `backlog`, `events`, `text` | GET and HEAD |
 //! | `create`, `append` | PUT and POST |
 //! | `fuzzing` | entry points for the fuzz targets |
 
 mod append;
+mod backlog;
 mod channel;
 mod chunk;
 mod create;
+mod disk;
 mod events;
+mod filter;
 pub mod fuzzing;
 mod headers;
 mod notes;
@@ -23,6 +28,8 @@ mod query;
 mod read;
 mod reader;
 mod registry;
+mod source;
+mod text;
 mod upload;
 mod writer;
 
@@ -32,11 +39,13 @@ use std::time::Duration;
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use netchan::{ChannelName, Node, Permissions};
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::append::Append;
 use self::create::Create;
+pub(crate) use self::headers::EXPOSED;
 use self::query::Query;
 use self::read::Reads;
 use self::registry::Registry;
@@ -54,10 +63,10 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    pub(crate) fn new(node: &Node, long_poll: Duration) -> Streams {
+    pub(crate) fn new(node: &Node, long_poll: Duration, live_reads: Gauge) -> Streams {
         Streams {
             registry: Registry::start(node),
-            reads: Reads::new(long_poll),
+            reads: Reads::new(long_poll, live_reads),
             body_memory: Arc::new(Semaphore::new(BODY_MEMORY)),
         }
     }
@@ -83,7 +92,7 @@ impl Streams {
             Method::HEAD => Box::pin(read::head(&*open(Permissions::READ)?)).await,
             Method::GET => {
                 let channel = open(Permissions::READ)?;
-                Box::pin(self.reads.get(&channel, Query::parse(request)?, client)).await
+                Box::pin(self.reads.get(channel, Query::parse(request)?, client)).await
             }
             Method::PUT => {
                 let create = Create::parse(request)?;

@@ -15,6 +15,9 @@ use crate::response::Refusal;
 /// Cursors count intervals of this many seconds since 2024-10-09.
 const CURSOR_INTERVAL: u64 = 20;
 const CURSOR_EPOCH: u64 = 1_728_432_000;
+/// The names of a read in lists of receivers. `page/consumers.js` knows both.
+pub(super) const PEER: &str = "this program";
+const PAGE_PEER: &str = "the web page";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Live {
@@ -39,8 +42,9 @@ pub(super) struct Query {
     pub(super) if_none_match: String,
     /// It looks like a client of the protocol, which asks for the rest of a response that ends early.
     pub(super) asks_again: bool,
-    /// In HTTP/1.0, a response that was broken off looks complete.
+    /// In HTTP/1.0, a response without a length that was broken off looks complete.
     pub(super) can_break_off: bool,
+    pub(super) peer: &'static str,
     cursor: Option<u64>,
 }
 
@@ -87,6 +91,7 @@ impl Query {
             if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
             asks_again: format.is_none() && get("offset")?.is_some(),
             can_break_off: request.version >= Version::HTTP_11,
+            peer: if request.headers.contains_key("netchan-page") { PAGE_PEER } else { PEER },
             cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
         })
     }

@@ -1,19 +1,20 @@
-//! Fills chunks from a receiver. It stops at a gap, so that the client gets the records before it, and then the reason.
+//! Fills chunks from a source. It stops at a gap, so that the client gets the records before it, and then the reason.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use hyper::StatusCode;
-use netchan::{Error, ErrorKind, GapReason, Offset, Position, Receiver, RecordBatch, Start};
+use netchan::{Error, ErrorKind, GapReason, Offset, Position, RecordBatch, Start};
 
-use super::channel::{Channel, Found, beginning};
+use super::channel::{Channel, Found};
 use super::chunk::Chunk;
+use super::filter::{self, Guard};
 use super::headers::{NEXT_OFFSET, StreamOffset};
 use super::query::Query;
+use super::source::Source;
 use crate::response::{Refusal, WithHeaders};
 
-/// Bytes that the node reads ahead. They are wasted at the end of each response.
-const WINDOW: u64 = 512 << 10;
 /// Records that are added to a chunk between two looks at its size.
 const STEP: usize = 1024;
 
@@ -27,7 +28,8 @@ pub(super) enum Stop {
 }
 
 pub(super) struct Reader {
-    receiver: Receiver,
+    source: Source,
+    guard: Guard,
     pub(super) chunk: Chunk,
     /// After the records of the chunk, and those that the filter left out.
     pub(super) position: Position,
@@ -42,30 +44,22 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) async fn open(
-        channel: &Channel,
+        channel: &Arc<Channel>,
         Found { state, info }: &Found,
         query: &Query,
+        start: Start,
     ) -> Result<Reader, Refusal> {
-        let start = match query.start {
-            Start::Resume(position) if position.log != info.id => return Err(other_log()),
-            // Offset 0 is valid with any epoch, but a receiver would refuse the records of earlier ones.
-            Start::Resume(position) if position.offset == Offset::ZERO => Start::ZERO,
-            start => start,
-        };
-        let mut builder = channel.receiver(start).window(WINDOW);
-        if let Some(filter) = &query.filter {
-            builder = builder.filter(filter);
+        if matches!(start, Start::Resume(position) if position.log != info.id) {
+            return Err(other_log());
         }
-        let mut receiver = builder.open().await?;
-        let position = match start {
-            Start::Resume(position) => position,
-            _ => beginning(&mut receiver, info.id)?,
-        };
+        let (filter, guard) = filter::prepare(query.filter.as_deref(), &state.config.media_type)?;
+        let source = Source::open(channel, info.id, start, filter, query.peer).await?;
         let chunk = Chunk::new(query.format, &state.config.media_type);
         Ok(Reader {
-            receiver,
+            position: source.position,
+            source,
+            guard,
             chunk,
-            position,
             end: info.next,
             is_sealed: info.sealed,
             until: Offset::NONE,
@@ -89,8 +83,8 @@ impl Reader {
 
     fn poll_fill(&mut self, cx: &mut Context<'_>, size: usize, waits: bool) -> Poll<Stop> {
         loop {
-            let next = self.receiver.poll_recv_borrowed(cx, STEP);
-            let after = self.receiver.position().unwrap_or(self.position);
+            let next = self.source.poll(cx, STEP);
+            let after = self.source.position;
             let batch = match next {
                 Poll::Ready(Ok(Some(batch))) => batch,
                 Poll::Ready(Err(error)) => {
@@ -125,21 +119,29 @@ impl Reader {
     fn push(&mut self, batch: &RecordBatch, after: Position) -> Result<(), Refusal> {
         for record in batch.iter().take_while(|record| record.offset < self.until) {
             let next = Position { offset: record.offset.plus(1), ..after };
-            self.chunk.push(batch.channel(), &record, next).map_err(|error| {
-                self.unreadable = Some(record.offset);
-                let message = format!(
-                    "the record at offset {} is not valid JSON ({error}); format=records shows it",
-                    record.offset
-                );
-                continue_at(
-                    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid_record", message),
-                    StreamOffset(next),
-                )
-            })?;
+            if self.guard.refuses(&record) {
+                let flaw = "has several JSON lines or a part of one, so the filter cannot judge it; \
+                            upload JSON lines to a channel of the type application/json";
+                return Err(self.invalid(record.offset, next, flaw));
+            }
+            if let Err(error) = self.chunk.push(batch.channel(), &record, next) {
+                let flaw = format!("is not valid JSON ({error}); format=records shows it");
+                return Err(self.invalid(record.offset, next, &flaw));
+            }
             self.position = next;
         }
         self.position = after;
         Ok(())
+    }
+
+    #[cold]
+    fn invalid(&mut self, offset: Offset, next: Position, flaw: &str) -> Refusal {
+        self.unreadable = Some(offset);
+        let message = format!("the record at offset {offset} {flaw}");
+        continue_at(
+            Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid_record", message),
+            StreamOffset(next),
+        )
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::channel::{Channel, lock};
+use super::disk::Disk;
 use super::notes::{self, Config};
 use super::writer::MAX_KEPT;
 use crate::response::Refusal;
@@ -20,12 +21,18 @@ pub(super) struct Registry {
     node: Node,
     channels: Mutex<HashMap<ChannelName, Arc<Channel>>>,
     kept_writers: Arc<Semaphore>,
+    disk: Arc<Disk>,
 }
 
 impl Registry {
     pub(super) fn start(node: &Node) -> Arc<Registry> {
         let kept_writers = Arc::new(Semaphore::new(MAX_KEPT));
-        let registry = Arc::new(Registry { node: node.clone(), channels: Mutex::default(), kept_writers });
+        let registry = Arc::new(Registry {
+            node: node.clone(),
+            channels: Mutex::default(),
+            kept_writers,
+            disk: Arc::new(Disk::start()),
+        });
         tokio::spawn(sweep_while_used(Arc::downgrade(&registry)));
         registry
     }
@@ -36,7 +43,14 @@ impl Registry {
                 "this node is not the owner of its bucket now, and serves no channels",
             ));
         }
-        let new = || Arc::new(Channel::new(self.node.clone(), name.clone(), Arc::clone(&self.kept_writers)));
+        let new = || {
+            Arc::new(Channel::new(
+                self.node.clone(),
+                name.clone(),
+                Arc::clone(&self.kept_writers),
+                Arc::clone(&self.disk),
+            ))
+        };
         Ok(Arc::clone(lock(&self.channels).entry(name.clone()).or_insert_with(new)))
     }
 

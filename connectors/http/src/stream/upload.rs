@@ -82,6 +82,24 @@ impl Payload {
         self.bytes.is_empty()
     }
 
+    /// A record for each line that is not blank. Each must be a JSON value.
+    pub(super) fn json_lines(&self) -> Result<Vec<&[u8]>, Refusal> {
+        let mut records = Vec::new();
+        let lines = (1..).zip(without_byte_order_mark(&self.bytes).split(|byte| *byte == b'\n'));
+        for (number, line) in lines.filter(|(_, line)| !line.trim_ascii().is_empty()) {
+            if records.len() == MAX_BATCH_RECORDS {
+                return Err(Refusal::too_large(format!("a body has at most {MAX_BATCH_RECORDS} lines")));
+            }
+            let invalid = |_| {
+                Refusal::invalid(format!(
+                    "line {number} is not one JSON value in UTF-8, so nothing was stored"
+                ))
+            };
+            records.push(serde_json::from_slice::<&RawValue>(line).map_err(invalid)?.get().as_bytes());
+        }
+        Ok(records)
+    }
+
     /// A record for each element of a JSON array, and one for any other body that is not empty.
     pub(super) fn records(&self, media_type: &MediaType) -> Result<Vec<&[u8]>, Refusal> {
         if self.is_empty() {
@@ -91,8 +109,11 @@ impl Payload {
             return Ok(vec![&self.bytes]);
         }
         let text = without_byte_order_mark(&self.bytes);
-        let invalid =
-            |error| Refusal::invalid(format!("the body must be one JSON value or array, in UTF-8: {error}"));
+        let invalid = |error| {
+            Refusal::invalid(format!(
+                "the body must be one JSON value or array, in UTF-8: {error}; POST JSON lines as application/x-ndjson"
+            ))
+        };
         if !text.trim_ascii_start().starts_with(b"[") {
             return Ok(vec![serde_json::from_slice::<&RawValue>(text).map_err(invalid)?.get().as_bytes()]);
         }

@@ -4,23 +4,69 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use netchan::{Appended, Error, Offset, ProducerId, Sender, SenderBuilder};
+use netchan::gateway::LogProducer;
+use netchan::{Error, Note, Offset, ProducerId, Sender};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::disk::Disk;
 use super::notes::Progress;
 
 /// Senders of all channels that stay open between requests. Each is a connection to the node.
 pub(super) const MAX_KEPT: usize = 64;
-/// How long they stay open.
+/// How long a producer stays open.
 const KEPT_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
+pub(super) enum Producer {
+    Log(Box<LogProducer>, Arc<Disk>),
+    /// Another program has the data directory.
+    Sender(Sender),
+}
+
+impl Producer {
+    fn is_closed(&self) -> bool {
+        match self {
+            Producer::Log(producer, _) => producer.is_closed(),
+            Producer::Sender(sender) => sender.is_closed(),
+        }
+    }
+
+    async fn append(
+        &mut self,
+        records: &[&[u8]],
+        if_next: Option<Offset>,
+        note: Option<Note>,
+    ) -> Result<Option<Offset>, Error> {
+        match self {
+            Producer::Log(producer, disk) => {
+                if let Some(note) = note {
+                    disk.store_note(producer.note(records.len(), note)?).await?;
+                }
+                if records.is_empty() {
+                    return Ok(None);
+                }
+                let threads = &disk.writes;
+                producer
+                    .append(records, if_next, |job| async { threads.run(|| job.run()).await? })
+                    .await
+                    .map(Some)
+            }
+            Producer::Sender(sender) => {
+                let append = sender.append(records.iter().copied());
+                let append = if let Some(note) = note { append.note(note) } else { append };
+                Ok(if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?.next)
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
 struct Kept {
-    sender: Sender,
+    producer: Producer,
     last: Option<Progress>,
     since: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// The writers of one log.
@@ -36,19 +82,21 @@ impl Writers {
     }
 
     /// Waits until no other request uses the writer.
-    pub(super) async fn lock(&self, id: ProducerId, builder: SenderBuilder) -> Result<Writer, Error> {
+    pub(super) async fn lock<F>(&self, id: ProducerId, open: impl FnOnce() -> F) -> Result<Writer, Error>
+    where
+        F: Future<Output = Result<(Producer, Note), Error>>,
+    {
         let slot =
             Arc::clone(self.by_id.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_default());
         let mut slot = slot.lock_owned().await;
-        let (sender, last) = match slot.take().filter(|kept| !kept.sender.is_closed()) {
-            Some(kept) => (kept.sender, kept.last),
+        let (producer, last) = match slot.take().filter(|kept| !kept.producer.is_closed()) {
+            Some(kept) => (kept.producer, kept.last),
             None => {
-                let sender = builder.producer(id).open().await?;
-                let last = Progress::decode(&sender.producer().await?.note)?;
-                (sender, last)
+                let (producer, note) = open().await?;
+                (producer, Progress::decode(&note)?)
             }
         };
-        Ok(Writer { slot, room: Arc::clone(&self.room), sender, last })
+        Ok(Writer { slot, room: Arc::clone(&self.room), producer, last })
     }
 
     pub(super) fn close_idle(&self) {
@@ -65,30 +113,26 @@ impl Writers {
 pub(super) struct Writer {
     slot: OwnedMutexGuard<Option<Kept>>,
     room: Arc<Semaphore>,
-    sender: Sender,
+    producer: Producer,
     /// It is durable.
     pub(super) last: Option<Progress>,
 }
 
 impl Writer {
-    /// Stores the records together with the note, if there is one.
+    /// Stores the records together with the note, if there is one. Returns the offset after them.
     pub(super) async fn store(
         mut self,
         records: &[&[u8]],
         if_next: Option<Offset>,
         progress: Option<&Progress>,
-    ) -> Result<Appended, Error> {
-        let append = self.sender.append(records.iter().copied());
-        let append = if let Some(progress) = progress { append.note(progress.encode()?) } else { append };
-        let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
-        if let Ok(_permit) = self.room.try_acquire_owned() {
-            *self.slot = Some(Kept {
-                sender: self.sender,
-                last: progress.cloned().or(self.last),
-                since: Instant::now(),
-                _permit,
-            });
+    ) -> Result<Option<Offset>, Error> {
+        let next =
+            self.producer.append(records, if_next, progress.map(Progress::encode).transpose()?).await?;
+        let permit = matches!(self.producer, Producer::Sender(_)).then(|| self.room.try_acquire_owned());
+        if let Ok(_permit) = permit.transpose() {
+            let last = progress.cloned().or(self.last);
+            *self.slot = Some(Kept { producer: self.producer, last, since: Instant::now(), _permit });
         }
-        Ok(appended)
+        Ok(next)
     }
 }

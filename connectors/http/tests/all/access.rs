@@ -151,7 +151,10 @@ async fn an_allowed_origin_can_write() {
         for (line, status) in [("OPTIONS a", 204), ("GET a", 404), ("PUT a", 201)] {
             let reply =
                 site.call(line, &[&format!("origin: {FRIEND}"), "sec-fetch-site: cross-site"], "").await;
-            reply.is(status).has("access-control-allow-origin", FRIEND);
+            reply
+                .is(status)
+                .has("access-control-allow-origin", FRIEND)
+                .has("access-control-allow-credentials", if allowed == "*" { "" } else { "true" });
         }
     }
 }

@@ -159,12 +159,48 @@ async fn a_long_poll_has_a_chunk_and_a_read_that_is_not_live_has_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_response_needs_http_1_1() {
-    let site = filled(1).await;
-    for (line, status) in [("GET a", 400), ("GET a?last=1", 200)] {
-        let mut request = request(line, &[], "");
+async fn a_long_response_has_a_length_in_http_1_0() {
+    let (site, value) = (Site::in_memory().await, format!("\"{}\"", "x".repeat(MIB / 8)));
+    let get = async |path: &str| {
+        let mut request = request(&format!("GET {path}"), &[], "");
         *request.version_mut() = hyper::Version::HTTP_10;
-        site.answer(request).await.is(status);
+        site.answer(request).await
+    };
+    site.call("PUT a", &[], "").await.is(201);
+    for _ in 0..7 {
+        site.send("a", &[&value]).await;
+    }
+    for path in ["a", "a?offset=-1", "a?format=records&last=5", "a?filter=offset!=6"] {
+        let all = site.read(path).await;
+        let reply = get(path).await.has("stream-up-to-date", "true");
+        assert!(reply.has("content-length", &all.len().to_string()).text().await == all, "{path}");
+    }
+    let all = site.read("a").await;
+    site.send("a", &["no JSON"]).await;
+    get("a").await.is(400).has("stream-next-offset", "");
+    let before = get("a?offset=-1").await.has("stream-up-to-date", "");
+    get(&format!("a?offset={}", before.offset())).await.is(422);
+    assert!(before.has("content-length", &all.len().to_string()).text().await == all);
+}
+
+#[tokio::test]
+async fn readers_and_unused_connections_leave_room_for_writes_and_monitoring() {
+    let site = filled(1).await;
+    let server = Server::builder("127.0.0.1:0").max_connections(16).bind().await.unwrap();
+    server.serve(site.service.clone()).unwrap();
+    let call = |line, header, body| exchange(server.local_addr(), request(line, &[header], body));
+    let listen = |header| call("GET a?live=sse&offset=now", header, "");
+    let readers = join_all((0..100).map(|_| listen(BYTES))).await;
+    assert_eq!(readers.iter().flatten().filter(|reply| reply.status() == 200).count(), 14);
+    listen(BYTES).await.unwrap().is(503).has("connection", "close");
+    assert!(listen("accept: text/event-stream").await.is_none());
+    let _unused = join_all((0..3).map(|_| TcpStream::connect(server.local_addr()))).await;
+    call("POST a", BYTES, "x").await.unwrap().is(204);
+    call("GET /healthz", BYTES, "").await.unwrap().is(200);
+    let metrics = call("GET /metrics", BYTES, "").await.unwrap().text().await;
+    let posts = r#"requests_total{method="POST",code="204"} 1"#;
+    for series in ["live_reads 14", "connections_limit 16", "connections_refused_total 88", posts] {
+        assert!(metrics.contains(&format!("\nnetchan_http_{series}\n")), "{series} in {metrics}");
     }
 }
 

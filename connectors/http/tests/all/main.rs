@@ -3,6 +3,7 @@
 
 mod access;
 mod arbitrary;
+mod direct;
 mod expiry;
 mod fixture;
 mod gaps;
@@ -11,4 +12,6 @@ mod live;
 mod notes;
 mod reading;
 mod server;
+mod signed;
+mod text;
 mod writing;

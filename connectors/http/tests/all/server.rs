@@ -18,6 +18,9 @@ async fn only_the_health_is_good_before_the_node_has_started() {
         }
     };
     expect(server.local_addr(), [200, 503, 503]).await;
+    assert!(
+        exchange(server.local_addr(), request("GET a", &["accept: text/event-stream"], "")).await.is_none()
+    );
     expect(metrics.local_addr(), [200, 503, 404]).await;
     let site = Site::new().await;
     site.send("a", &["x"]).await;

@@ -1,12 +1,13 @@
 //! The methods for programs that serve a node's channels by another protocol.
 
 use netchan_proto::wire::Note;
-use netchan_proto::{ChannelName, LogInfo, Permissions, Position, ProducerId, Rights, Settings, Token};
+use netchan_proto::{ChannelName, Permissions, ProducerId, Rights, Settings, Token};
 
 use super::Node;
 use crate::api::time_limit::RunInTime;
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
+use crate::server::gateway::Gateway;
 
 impl<Rt: Runtime> Node<Rt> {
     /// Returns the rights that this node gives a client with this token now, or `None` if it refuses the client. A node without
@@ -26,11 +27,10 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.settings.bucket.is_some() && !self.0.node().has_directory()
     }
 
-    /// The position at the end that `info` names, if this node has that log open. Unlike opening a receiver, it is no use of the channel.
+    /// Direct access to the logs, while this node serves them itself.
     #[doc(hidden)]
-    pub fn own_end(&self, info: &LogInfo) -> Option<Position> {
-        let log = self.0.node().served_store()?.get_open(&info.name).filter(|log| log.id() == info.id)?;
-        Some(Position { log: info.id, epoch: log.epoch_before(info.next), offset: info.next })
+    pub fn gateway(&self) -> Option<Gateway> {
+        Gateway::new(self.0.node())
     }
 
     /// Gives each channel of this node that never had an expiry the one that `decode` finds in a producer's note.

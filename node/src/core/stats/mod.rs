@@ -83,6 +83,10 @@ impl Stats {
         self.streams.page(asked, limit, now)
     }
 
+    pub(crate) fn workers(&self) -> Vec<u64> {
+        self.streams.workers()
+    }
+
     /// The values of all counters.
     pub(crate) fn values(&self) -> Vec<(Counter, u64)> {
         let mut values: Vec<(Counter, u64)> =

@@ -33,6 +33,7 @@ pub(crate) struct StreamProgress {
     offset: Count,
     /// The receiver still has to confirm records that a sender waits for, so it is not told the end of the log yet.
     is_end_held_back: AtomicBool,
+    is_worker: AtomicBool,
     /// Bytes that the receiving side still allows.
     pub(crate) credit: Count,
     pub(crate) records: Count,
@@ -123,6 +124,11 @@ pub(crate) struct ListedStream {
 }
 
 impl ListedStream {
+    pub(crate) fn of_worker(self) -> ListedStream {
+        self.progress.is_worker.store(true, Ordering::Relaxed);
+        self
+    }
+
     /// Where the stream notes its position.
     pub(crate) fn progress(&self) -> &Arc<StreamProgress> {
         &self.progress
@@ -159,6 +165,16 @@ impl StreamList {
         let entries = lock(&self.entries);
         let reading = entries.values().filter(|entry| entry.kind == ReaderKind::Reads).count();
         (reading as u64, (entries.len() - reading) as u64)
+    }
+
+    /// The ids of the streams of workers, in order. On the wire they look like those of receivers.
+    pub(crate) fn workers(&self) -> Vec<u64> {
+        let entries = lock(&self.entries);
+        entries
+            .iter()
+            .filter(|(_, it)| it.progress.is_worker.load(Ordering::Relaxed))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// A page of the list. May wait for the disk.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
-use netchan_store::{AppendError, Claim, Log, LogError};
+use netchan_store::{AppendError, Claim, Log, LogError, StateLog};
 
 use crate::core::channels::{check_compression, merge};
 use crate::core::node::{NodeCore, agree};
@@ -14,7 +14,7 @@ use crate::server::error_frame::error_frame;
 use crate::server::job_result::{Claimed, OwnedClaim};
 
 /// Opens a publisher's log, or creates it, and claims it for the producer. Blocks.
-pub(super) fn claim(
+pub(in crate::server) fn claim(
     node: &NodeCore,
     open: &PublishOpen,
     window: u64,
@@ -88,7 +88,7 @@ pub(super) fn claim(
     Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, opened })
 }
 
-/// Stores or withdraws a [note](netchan_store::StateLog::put_note), after the records before it are durable. Blocks.
+/// Stores or withdraws a [note](StateLog::put_note), after the records before it are durable. Blocks.
 pub(super) fn store_note(
     node: &NodeCore,
     log: &Log,
@@ -98,7 +98,18 @@ pub(super) fn store_note(
 ) -> Result<(), Error> {
     let Some(store) = node.store() else { return Ok(()) };
     log.sync()?;
-    if !store.state().put_note(log, claim, sequences, note)? {
+    put_note(store.state(), log, claim, sequences, note)
+}
+
+/// Fails if the claim is not current.
+pub(in crate::server) fn put_note(
+    state: &StateLog,
+    log: &Log,
+    claim: &Claim,
+    sequences: Range<u64>,
+    note: Option<Note>,
+) -> Result<(), Error> {
+    if !state.put_note(log, claim, sequences, note)? {
         return Err(log
             .poisoned()
             .map_or(AppendError::Superseded, |why| AppendError::Poisoned { why })
@@ -108,7 +119,7 @@ pub(super) fn store_note(
 }
 
 /// Saves the sequences that further producers would push out of the log's table. Blocks.
-pub(super) fn save_producers(node: &NodeCore, log: &Log) -> Result<(), Error> {
+pub(in crate::server) fn save_producers(node: &NodeCore, log: &Log) -> Result<(), Error> {
     // The log's own error tells the publisher more than that of the store would.
     match log.sync() {
         Ok(_) | Err(LogError::Sealed { .. }) => {}

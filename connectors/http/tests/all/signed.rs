@@ -1,0 +1,98 @@
+//! JSON Web Tokens. `web/tokens.test.mjs` tries those of other libraries on every route.
+
+use jsonwebtoken::{EncodingKey, Header, get_current_timestamp};
+use netchan::{ErrorKind, Tokens};
+use serde_json::{Value, json};
+
+use crate::fixture::Site;
+
+const OLD: [u8; 32] = [1; 32];
+const NEW: [u8; 32] = [2; 32];
+
+/// `changes` replaces claims of a token that may read `a` for an hour.
+fn sign(key: &[u8], changes: Value) -> String {
+    let mut claims = json!({"exp": get_current_timestamp() + 3600, "netchan": {"read": ["a"]}});
+    claims.as_object_mut().unwrap().extend(serde_json::from_value::<serde_json::Map<_, _>>(changes).unwrap());
+    jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key).unwrap()).unwrap()
+}
+
+async fn site() -> Site {
+    let site = Site::in_memory().await;
+    site.call("PUT a", &[], "1").await.is(201);
+    site.service.set_jwt_keys([OLD]).unwrap();
+    site
+}
+
+async fn status(site: &Site, line: &str, token: &str) -> u16 {
+    site.call(line, &[&format!("authorization: Bearer {token}")], "").await.status()
+}
+
+/// NC-HTP-007
+#[tokio::test]
+async fn claims_are_checked() {
+    let (site, now) = (site().await, get_current_timestamp());
+    for (changes, expected) in [
+        (json!({"sub": "ann", "aud": ["app", "netchan"], "nbf": now + 30, "exp": now as f64 + 999.5}), 200),
+        (json!({"netchan": {"read": vec!["a"; 64]}}), 200),
+        (json!({"netchan": {"read": vec!["a"; 65]}}), 401),
+        (json!({"netchan": {"read": ["b"], "publish": ["a"]}}), 403),
+        (json!({"netchan": {"write": ["a"]}}), 401),
+        (json!({"netchan": {"read": [""]}}), 401),
+        (json!({"netchan": null}), 401),
+        (json!({"exp": null}), 401),
+        (json!({"exp": now}), 401),
+        (json!({"exp": -1}), 401),
+        (json!({"exp": 1e300}), 401),
+        (json!({"exp": now * 1000}), 401),
+        (json!({"nbf": now + 999}), 401),
+        (json!({"aud": "app"}), 401),
+    ] {
+        assert_eq!(status(&site, "GET a", &sign(&OLD, changes.clone())).await, expected, "{changes}");
+    }
+}
+
+/// NC-HTP-008
+#[tokio::test]
+async fn only_a_signed_token_that_only_reads_may_stand_in_the_url() {
+    let site = site().await;
+    site.node.set_tokens(Tokens::new().main("main")).unwrap();
+    assert_eq!(site.read(&format!("a?token={}", sign(&OLD, json!({})))).await, "[1]");
+    for token in ["main", &sign(&OLD, json!({"netchan": {"read": ["a"], "publish": ["b"]}}))] {
+        site.get(&format!("a?token={token}")).await.is(401);
+        assert_eq!(status(&site, "GET a", token).await, 200);
+    }
+}
+
+#[tokio::test]
+async fn keys_close_a_node_without_tokens_and_cannot_all_be_removed() {
+    let site = site().await;
+    for keys in [vec![], vec![&NEW[1..]], vec![&NEW[..]; 17]] {
+        assert_eq!(site.service.set_jwt_keys(keys).unwrap_err().kind(), ErrorKind::Config);
+    }
+    site.get("a").await.is(401);
+    for (token, expected) in [("any", 401), ("a.b.c", 401), (&sign(&OLD, json!({})), 200)] {
+        assert_eq!(status(&site, "GET a", token).await, expected);
+    }
+    site.node.set_tokens(Tokens::new().main("a.b.c")).unwrap();
+    assert_eq!(status(&site, "GET a", "a.b.c").await, 200);
+}
+
+/// NC-HTP-007
+#[tokio::test]
+async fn a_live_read_ends_with_its_key_or_its_expiry() {
+    let site = site().await;
+    let listen =
+        async |token: String| site.get(&format!("a?live=sse&offset=now&token={token}")).await.is(200);
+    let mut old = listen(sign(&OLD, json!({}))).await;
+    site.service.set_jwt_keys([OLD, NEW]).unwrap();
+    site.send("a", &["2"]).await;
+    assert_eq!(old.next_is("data").await.data, "[2]");
+    site.service.set_jwt_keys([NEW]).unwrap();
+    site.send("a", &["3"]).await;
+    let expiry = get_current_timestamp() + 4;
+    for mut events in [old, listen(sign(&NEW, json!({"exp": expiry}))).await] {
+        assert_eq!(events.next_is("error").await.json()["error"], "token");
+        events.next_is("").await;
+    }
+    assert!(get_current_timestamp() >= expiry);
+}

@@ -1,0 +1,51 @@
+//! Serves the node's logs to the HTTP connector without a connection. This is no public API.
+//!
+//! A receiver or a named producer within one program has both ends of a connection, and a pipe between them. That is too much memory for
+//! each browser tab, and too much work for each request. Nothing here has a runtime: the caller finds a thread for the calls that block.
+
+mod producer;
+mod reader;
+
+use netchan_proto::{ChannelName, LogId, Offset, Position};
+use netchan_store::{Log, Store};
+
+pub use self::producer::{Checkpoint, LogProducer, NoteWrite, store_notes};
+pub use self::reader::{DiskRead, LogReader, Next, Scanned};
+use crate::core::node::NodeCore;
+
+/// A node that served its own logs when this was made.
+#[derive(Clone, Debug)]
+pub struct Gateway(NodeCore);
+
+impl Gateway {
+    pub(crate) fn new(node: NodeCore) -> Option<Gateway> {
+        Some(Gateway(node)).filter(|gateway| gateway.store().is_some())
+    }
+
+    fn store(&self) -> Option<&Store> {
+        self.0.served_store().filter(|_| !self.0.is_stopping())
+    }
+
+    fn open_log(&self, name: &ChannelName, id: LogId) -> Option<Log> {
+        self.store()?.get_unexpired(name).filter(|log| log.id() == id && log.poisoned().is_none())
+    }
+
+    /// The end of a log and whether it is sealed, if it is open and still the channel's.
+    pub fn end(&self, name: &ChannelName, log: LogId) -> Option<(Offset, bool)> {
+        let log = self.open_log(name, log)?;
+        // In this order, a seal comes with the final end.
+        let is_sealed = log.is_sealed();
+        Some((log.visible(), is_sealed))
+    }
+
+    /// The position at an offset, if that log is open. Unlike opening a receiver, it is no use of the channel.
+    pub fn position(&self, name: &ChannelName, log: LogId, offset: Offset) -> Option<Position> {
+        let open = self.open_log(name, log)?;
+        Some(Position { log, epoch: open.epoch_before(offset), offset })
+    }
+
+    /// The ids of the readers that are workers, in order.
+    pub fn workers(&self) -> Vec<u64> {
+        self.0.stats().workers()
+    }
+}
