@@ -1,13 +1,13 @@
-// The node's page in Chromium, which is found on PATH or named by CHROMIUM. Speeds are printed, never asserted.
+// The node's page in Chromium. Speeds are printed, never asserted.
 
 import { once } from "node:events";
 import { existsSync, statfsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer, get } from "node:http";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
-import { chromium } from "playwright-core";
+import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { launch } from "./browser.mjs";
 import { Node } from "./node.mjs";
 
 const PATIENCE = 120_000;
@@ -15,10 +15,7 @@ vi.setConfig({ testTimeout: 5 * PATIENCE, hookTimeout: PATIENCE });
 
 let browser;
 beforeAll(async () => {
-  const candidates = process.env.PATH.split(delimiter).map((folder) => join(folder, "chromium"));
-  const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
-  if (!executablePath) throw new Error("install chromium, or set CHROMIUM to its path");
-  browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  browser = await launch();
 });
 afterAll(() => browser?.close());
 
@@ -195,7 +192,7 @@ test("a link holds the filter and the time, and history comes in pages", async (
   const node = await start();
   await send(node, "logs/app", range(0, 400));
   const page = await open(`${node.url}/#channel=logs/app`);
-  await submit(page, "Filter", "nonsense");
+  await submit(page, "Filter", "nonsense == 1");
   await sees(page, "invalid filter");
   await page.getByLabel("Filter").fill("payload >= 100");
   await submit(page, "Since", "1h");
@@ -215,11 +212,36 @@ test("consumers have their lag, and lead to dead jobs with their reasons", async
   await send(node, "app", range(0, 7));
   const page = await open(`${node.url}/#view=consumers`);
   await texts(page, "tr:has-text('audit') .number").toEqual(["7 records"]);
+  await page.setViewportSize({ width: 375, height: 667 });
   await follow(page, "1 dead job");
   await texts(page, ".reason, .payload").toEqual([expect.stringContaining("exit code 1"), "bad"]);
   await page.goto(`${node.url}/#channel=jobs`);
   await follow(page, "Show its 2 partitions");
   await texts(page, NAMES).toEqual(["jobs@0", "jobs@1"]);
+});
+
+test("a channel shows its settings, counts a worker once, and does not list the page", async () => {
+  const node = await start();
+  await send(node, "jobs", ["one"], "--keep-age", "7d");
+  const page = await open(`${node.url}/#channel=jobs`);
+  await texts(page, "[aria-label=Settings] dd").toEqual(["sync", "7 days"]);
+  await sees(page, "Newest first");
+  node.spawn(["work", "jobs", "--", "cat"]);
+  await sees(page, "1 worker");
+  node.spawn(["recv", "jobs"]);
+  await eventually(async () => (await (await fetch(`${node.url}/v1/node`)).json()).readers.length).toBe(3);
+  await page.reload();
+  await texts(page, "td .badge").toSatisfy((kinds) => `${kinds.sort()}` === "group,receiver");
+});
+
+test("plain words are a search, which can go further back", async () => {
+  const node = await start();
+  await send(node, "app", ["Can't find C:\\Temp", ...range(0, 20_000)]);
+  const page = await open(`${node.url}/#channel=app`);
+  await submit(page, "Filter", "can't find c:\\temp");
+  await sees(page, "No matching records");
+  await follow(page, "Search further back");
+  await texts(page, ".payload").toEqual(["Can't find C:\\Temp"]);
 });
 
 test("the keyboard reaches a channel, and focus and selection survive a new order", async () => {
@@ -311,6 +333,8 @@ test.for([
   const stored = await (await fetch(url)).text();
   expect(stored).toBe(isAllowed ? "own plain preflighted" : "own");
   expect(read).toBe(isAllowed ? stored : "refused");
+  const withCookies = async (url) => (await fetch(url, { credentials: "include" })).headers.get("stream-next-offset");
+  if (isAllowed) expect(await page.evaluate(withCookies, url)).toHaveLength(64);
 });
 
 test("10,000 channels can be paged, sorted and searched", async () => {

@@ -89,7 +89,7 @@ async function get(url, signal) {
   const response = await fetch(url, {
     signal,
     cache: "no-store",
-    headers: secret ? { Authorization: `Bearer ${secret}` } : {},
+    headers: { "Netchan-Page": "1", ...(secret && { Authorization: `Bearer ${secret}` }) },
   });
   if (!response.ok) throw new Refusal(await response.json());
   return response;

@@ -5,12 +5,12 @@ import { ago, count, duration, plural, visible } from "./format.js";
 import { table } from "./table.js";
 import { badge, channelLink, emptyState, link, searchField } from "./widgets.js";
 
-/** @typedef {{id?: number, channel: string, kind: string, name: string, lag: number | null, state(): Child[]}} Consumer */
+/** @typedef {{id?: number, channel: string, kind: string, name: string, lag: number | null, state(): Child[], alert?(): Child}} Consumer */
 
 /** @type {Column<Consumer>[]} */
 const COLUMNS = [
   { title: "Channel", cell: ({ channel }) => channelLink(channel), order: ({ channel }) => channel },
-  { title: "Consumer", cell: ({ name }) => visible(name), order: ({ name }) => name },
+  { title: "Consumer", cell: ({ name, alert }) => h("span", {}, visible(name), alert?.()), order: ({ name }) => name },
   { title: "Kind", class: "wide", cell: ({ kind }) => badge(kind), order: ({ kind }) => kind },
   { title: "State", class: "state wide", cell: ({ state }) => h("span", {}, ...state()) },
   {
@@ -55,21 +55,25 @@ export function consumersOfChannel(snapshot, route) {
  * @returns {Consumer[]}
  */
 function consumers({ groups, cursors, readers, now }) {
-  const receivers = readers.filter(({ kind }) => kind === "receiver");
+  // A worker counts in the row of its group.
+  const receivers = readers.filter(
+    ({ kind, worker, peer }) => kind === "receiver" && !worker && peer !== "the web page",
+  );
   return [
     ...groups.map((group) => ({
       ...group,
       kind: "group",
       lag: group.open + group.waiting,
       state: () => groupState(group, now),
+      alert: () =>
+        group.failed > 0 &&
+        link({ channel: deadChannel(group.channel) }, badge(plural(group.failed, "dead job"), "bad")),
     })),
     ...cursors.map((cursor) => ({
       ...cursor,
       kind: "cursor",
-      state: () => [
-        `moved ${ago(cursor.moved, now)}`,
-        !!cursor.missed && badge(`${count(cursor.missed)} missed`, "bad"),
-      ],
+      state: () => [`moved ${ago(cursor.moved, now)}`],
+      alert: () => !!cursor.missed && badge(`${count(cursor.missed)} missed`, "bad"),
     })),
     ...receivers.map((reader) => ({
       ...reader,
@@ -86,11 +90,10 @@ function consumers({ groups, cursors, readers, now }) {
  * @param {Group} group
  * @param {string} now
  */
-function groupState({ channel, workers, open, waiting, done, failed, oldest }, now) {
+function groupState({ workers, open, waiting, done, oldest }, now) {
   return [
     `${plural(workers, "worker")} · ${count(open)} open · ${count(waiting)} waiting · ${count(done)} done`,
     oldest && ` · oldest sent ${ago(oldest, now)}`,
-    failed > 0 && link({ channel: deadChannel(channel) }, badge(plural(failed, "dead job"), "bad")),
   ];
 }
 

@@ -38,9 +38,11 @@ export class RecordList {
   /** Records that the current page still takes. */
   #room = PAGE;
   #warnsUntil = 0;
+  /** @type {Route | undefined} The same search over more records, if there are any. */
+  #further;
 
   /**
-   * @param {{channel: string, filter: string, since: string, offset: string}} query
+   * @param {{channel: string, filter: string, since: string, offset: string, last: string}} query
    * @param {Channel} [info]
    */
   constructor(query, info) {
@@ -49,8 +51,10 @@ export class RecordList {
     this.#isLive = !since && !offset;
     this.#reach = filter ? REACH.filtered : REACH.all;
     const recordSize = info ? info.bytes / Math.max(1, info.next - info.first) : 1;
-    const last = Math.min(this.#reach.start, Math.ceil(INITIAL_BYTES / recordSize));
-    const parameters = { filter, ...(since && { since }), ...(this.#isLive && { last: `${last}` }) };
+    const usual = Math.min(this.#reach.start, Math.ceil(INITIAL_BYTES / recordSize));
+    const last = /^[1-9]\d{0,14}$/.test(query.last) ? Number(query.last) : usual;
+    if (filter && info && info.next - info.first > last) this.#further = { channel, filter, last: `${10 * last}` };
+    const parameters = { filter: asFilter(filter), ...(since && { since }), ...(this.#isLive && { last: `${last}` }) };
     this.#feed = new Feed(channel, parameters, {
       records: (lines) => this.#receive(lines),
       interruption: (problem) => {
@@ -92,7 +96,8 @@ export class RecordList {
 
   /** @param {Channel} channel The channel in the latest snapshot. */
   keepUp(channel) {
-    if (!this.#isLive || this.#isPaused) return;
+    // A search that goes further back is meant to lag.
+    if (!this.#isLive || this.#isPaused || this.query.last) return;
     const lag = this.#feed.lag(channel);
     if (lag === undefined) {
       if (this.#feed.state === "sealed") this.#connect(); // the channel was created again
@@ -168,16 +173,30 @@ export class RecordList {
   #describe() {
     const { state } = this.#feed;
     const none = !this.#rows.firstChild && (this.query.filter ? "No matching records." : "No records.");
+    const further = this.#isLive && this.#further && link(this.#further, "Search further back");
     if (this.#isPaused && this.#isLive) return [badge("Paused"), "It will resume where it stopped."];
     if (this.#isPaused) return [badge("History"), "Oldest first."];
     if (typeof state === "object") return explain(state, this.query.channel);
     if (state === "connecting") return [badge("Connecting")];
-    if (state === "sealed") return [badge("Sealed"), none || "No more records will come."];
+    if (state === "sealed") return [badge("Sealed"), none || "No more records will come.", further];
     if (!this.#isLive)
       return [badge("History"), state === "reading" ? "Reading…" : none || "Oldest first, up to the present."];
+    if (state === "reading" && none) return [badge("Live", "good"), "Reading…"];
     const warning = performance.now() < this.#warnsUntil && "Too many records to show: some are passed over.";
-    return [badge("Live", "good"), warning || none || "Newest first."];
+    return [badge("Live", "good"), warning || none || "Newest first.", further];
   }
+}
+
+/**
+ * Text without an operator of the filters is a search for that text.
+ * @param {string} text
+ */
+function asFilter(text) {
+  const term =
+    /(^|[\s(])(key|payload|value|size|offset|time|header\.\S+|json\S*)(\s+(i?contains|i?matches|in|exists|is)\b|\s*[*^$!]?[=<>~])/;
+  return !text || term.test(text) || /[=!<>]=|\b(json|header)\.['"]/.test(text)
+    ? text
+    : `payload icontains '${text.replace(/['\\]/g, "\\$&")}'`;
 }
 
 /** @type {(record: LogRecord) => string} */

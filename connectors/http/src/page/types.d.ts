@@ -14,6 +14,8 @@ interface Snapshot {
   totals: { channels: number; records: number; bytes: number; rate: number };
   matching_channels: number;
   omitted_consumers: number;
+  /** Those of the channel that the query names. */
+  settings: Settings | null;
   channels: Channel[];
   readers: Reader[];
   cursors: Cursor[];
@@ -30,10 +32,30 @@ interface Channel {
   last_time: string | null;
 }
 
+/** Durations are in seconds. */
+interface Settings extends Record<Limit, number | null> {
+  content: string | null;
+  durability: string;
+  compression: string;
+  queue: boolean;
+  unsealable: boolean;
+  when_full: string;
+  expire_at: string | null;
+}
+
+type Limit =
+  | `max_${"age" | "bytes" | "records"}`
+  | `keep_${"bytes" | "records"}`
+  | "min_free"
+  | "hold_cursors"
+  | "ceiling"
+  | "expire_idle";
+
 interface Reader {
   id: number;
   channel: string;
   kind: string;
+  worker: boolean;
   peer: string;
   since: string | null;
   lag: number | null;
@@ -96,7 +118,9 @@ interface Problem {
 }
 
 /** All that a link holds. */
-type Route = Partial<Record<"view" | "channel" | "search" | "sort" | "page" | "filter" | "since" | "offset", string>>;
+type Route = Partial<
+  Record<"view" | "channel" | "search" | "sort" | "page" | "filter" | "since" | "offset" | "last", string>
+>;
 
 /** A part of the page. It is updated for each snapshot, and when the route changes. */
 interface View {
