@@ -14,19 +14,25 @@ const PROGRAM = process.env.NETCHAN ?? fileURLToPath(new URL("../../../target/de
 export class Node {
   /** Such as `http://127.0.0.1:41234`. It stays the same over restarts. */
   url = "";
+  /** All that the node has written to stderr. */
+  log = "";
   #args;
   #env;
   #server;
   #children = new Set();
 
   /** Starts a node. `args` are further options of `serve`, and `parent` is where its directory is made. */
-  static async start({ args = [], token, parent = tmpdir() } = {}) {
+  static async start({ args = [], token, jwtKey, parent = tmpdir() } = {}) {
     const node = new Node(await mkdtemp(join(parent, "netchan-")), [...args]);
     try {
       if (token) {
         const file = join(node.directory, "token");
         await writeFile(file, token, { mode: 0o600 });
         node.#args.push("--token-file", file);
+      }
+      if (jwtKey) {
+        await writeFile(node.keyFile, `${jwtKey}\n`, { mode: 0o600 });
+        node.#args.push("--http-jwt-file", node.keyFile);
       }
       await node.#serve("127.0.0.1:0");
       return node;
@@ -39,6 +45,7 @@ export class Node {
   constructor(directory, args) {
     this.directory = directory;
     this.dataDir = join(directory, "data");
+    this.keyFile = join(directory, "jwt.key");
     this.#args = args;
     this.#env = { PATH: process.env.PATH, HOME: directory, NETCHAN_CONFIG: "none", NETCHAN_DATA_DIR: this.dataDir };
   }
@@ -59,6 +66,11 @@ export class Node {
     const [output, errors, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
     if (code !== 0) throw new Error(`netchan ${args.join(" ")} ended with ${code}: ${errors}`);
     return output;
+  }
+
+  /** Has the node read its files again, in its own time. */
+  reload() {
+    this.#server.kill("SIGHUP");
   }
 
   /** Kills the node, and keeps its data. */
@@ -98,6 +110,7 @@ export class Node {
       let log = "";
       server.stdout.resume();
       server.stderr.setEncoding("utf8").on("data", (part) => {
+        this.log += part;
         log = log.slice(-10_000) + part;
         const found = log.match(/the node's page is at (https?:\/\/[^/\s]+)\//);
         if (found) resolve(found[1]);
