@@ -14,6 +14,7 @@ mod process;
 mod server;
 mod spread;
 mod streams;
+mod tls;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};

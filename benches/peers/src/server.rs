@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,7 @@ pub enum Program {
     NatsSyncing,
     Netchan,
     RabbitMq,
+    RabbitMqTls,
     Redis,
     /// With a sync before each acknowledgement.
     RedisSyncing,
@@ -42,7 +43,7 @@ impl Program {
             Program::Beanstalkd => "beanstalkd",
             Program::Nats | Program::NatsSyncing => "nats-server",
             Program::Netchan => "netchan",
-            Program::RabbitMq => "rabbitmq-server",
+            Program::RabbitMq | Program::RabbitMqTls => "rabbitmq-server",
             Program::Redis | Program::RedisSyncing => "redis-server",
         }
     }
@@ -58,7 +59,7 @@ impl Program {
 
     /// True if a start takes longer than a measurement.
     pub fn starts_slowly(self) -> bool {
-        matches!(self, Program::RabbitMq)
+        matches!(self, Program::RabbitMq | Program::RabbitMqTls)
     }
 
     /// Starts the server, and waits until it accepts connections.
@@ -93,9 +94,9 @@ impl Program {
                 "--appendfsync",
                 "always",
             ]),
-            Program::RabbitMq => {
+            Program::RabbitMq | Program::RabbitMqTls => {
                 epmd = Some(confine_erlang(&mut command)?);
-                configure_rabbitmq(&mut command, dir.path(), address)?
+                configure_rabbitmq(&mut command, dir.path(), address, matches!(self, Program::RabbitMqTls))?
             }
         };
         let log_path = dir.path().join("output");
@@ -111,6 +112,11 @@ impl Program {
         }
         Ok(Server { address, process, _epmd: epmd, _dir: dir })
     }
+}
+
+/// The file in which clients find the certificate of a server with TLS.
+pub fn certificate(server: SocketAddr) -> PathBuf {
+    std::env::temp_dir().join(format!("netchan-peers-{}.pem", server.port()))
 }
 
 /// An address on loopback that is not in use.
@@ -130,8 +136,25 @@ fn configure_rabbitmq<'a>(
     command: &'a mut Command,
     dir: &Path,
     address: SocketAddr,
+    has_tls: bool,
 ) -> Result<&'a mut Command> {
-    let config = format!("listeners.tcp = none\nstream.listeners.tcp.1 = {address}\n");
+    let listener = if has_tls {
+        let (own, certificate, key) = (
+            rcgen::generate_simple_self_signed([HOST.to_owned()])?,
+            certificate(address),
+            dir.join("key.pem"),
+        );
+        fs::write(&certificate, own.cert.pem())?;
+        fs::write(&key, own.signing_key.serialize_pem())?;
+        let (certificate, key) = (certificate.display(), key.display());
+        format!(
+            "stream.listeners.tcp = none\nstream.listeners.ssl.1 = {address}\nssl_options.verify = verify_none\n\
+             ssl_options.certfile = {certificate}\nssl_options.keyfile = {key}"
+        )
+    } else {
+        format!("stream.listeners.tcp.1 = {address}")
+    };
+    let config = format!("listeners.tcp = none\n{listener}\n");
     for (variable, file, content) in [
         ("RABBITMQ_CONFIG_FILE", "rabbitmq.conf", config.as_str()),
         ("RABBITMQ_ADVANCED_CONFIG_FILE", "advanced.config", "[].\n"),

@@ -30,6 +30,8 @@ pub const SYSTEMS: &[&dyn System] = &[
     #[cfg(feature = "borrowed")]
     &netchan::Netchan::Borrowed,
     &netchan::Netchan::Tls,
+    #[cfg(feature = "borrowed")]
+    &netchan::Netchan::BorrowedTls,
     &netchan::Netchan::Pattern,
     &netchan::Netchan::Worker,
     &netchan::Netchan::Os,
@@ -41,7 +43,8 @@ pub const SYSTEMS: &[&dyn System] = &[
     &redis::Redis::Syncing,
     &jetstream::JetStream::Default,
     &jetstream::JetStream::Syncing,
-    &rabbitmq::RabbitMq,
+    &rabbitmq::RabbitMq::Plain,
+    &rabbitmq::RabbitMq::Tls,
     &nats::Nats,
     #[cfg(feature = "zeromq")]
     &zeromq::ZeroMq,
@@ -100,7 +103,7 @@ impl About {
 
     /// True for the modes of netchan that the other systems are compared with.
     pub fn is_base(&self) -> bool {
-        ["netchan", "netchan-borrowed", "netchan-os"].contains(&self.id)
+        ["netchan", "netchan-borrowed", "netchan-borrowed-tls", "netchan-os"].contains(&self.id)
     }
 }
 
@@ -112,4 +115,10 @@ fn without_storage(work: Work) -> Option<&'static str> {
 /// [`System::lacks`] for a mode of a system that changes nothing for its receivers.
 fn differs_in_writes(case: &Case) -> Option<&'static str> {
     (case.work.reads_backlog() || case.needs_calibration()).then_some("reads as in its default mode")
+}
+
+/// [`System::lacks`] for the mode of a system with TLS.
+fn with_tls(case: &Case) -> Option<&'static str> {
+    (!matches!(case.work, Work::Stream | Work::CatchUp | Work::FanOut) || case.variant != Variant::Plain)
+        .then_some("not measured with TLS")
 }

@@ -21,6 +21,8 @@ pub enum Netchan {
     #[cfg_attr(not(feature = "borrowed"), expect(dead_code))]
     Borrowed,
     Tls,
+    #[cfg_attr(not(feature = "borrowed"), expect(dead_code))]
+    BorrowedTls,
     /// The receiver is that of a pattern.
     Pattern,
     /// The receiver is a worker that does one job at a time.
@@ -37,6 +39,7 @@ impl System for Netchan {
             Netchan::Sync => ("netchan", "netchan", "fdatasync"),
             Netchan::Borrowed => ("netchan-borrowed", "netchan, borrowed", "fdatasync"),
             Netchan::Tls => ("netchan-tls", "netchan, TLS", "fdatasync"),
+            Netchan::BorrowedTls => ("netchan-borrowed-tls", "netchan, borrowed, TLS", "fdatasync"),
             Netchan::Pattern => ("netchan-pattern", "netchan, pattern", "fdatasync"),
             Netchan::Worker => ("netchan-worker", "netchan, worker", "fdatasync"),
             Netchan::Os => ("netchan-os", "netchan Os", "page cache"),
@@ -50,16 +53,15 @@ impl System for Netchan {
         match self {
             Netchan::Sync => None,
             Netchan::Borrowed => matches!(case.work, Work::Publish | Work::Delay).then_some("as with `recv`"),
-            Netchan::Tls => (!matches!(case.work, Work::Stream | Work::CatchUp)
-                || case.variant == Variant::Keys)
-                .then_some("only the rates of one receiver are measured"),
+            Netchan::Tls if is_distant => None,
+            Netchan::Tls | Netchan::BorrowedTls => super::with_tls(case),
             Netchan::Pattern | Netchan::Worker => (!is_distant).then_some("only measured at a distance"),
             Netchan::Os | Netchan::Remote => super::differs_in_writes(case),
         }
     }
 
     fn has_baseline(&self) -> bool {
-        !matches!(self, Netchan::Borrowed | Netchan::Remote)
+        *self != Netchan::Remote
     }
 
     #[tokio::main(worker_threads = 1)]
@@ -117,7 +119,11 @@ impl System for Netchan {
 
 impl Netchan {
     async fn run_receivers(self, setup: &Setup, sink: &Sink<'_>) -> Result<Vec<Tally>> {
-        let tls = if self == Netchan::Tls { TlsMode::Always } else { TlsMode::Never };
+        let tls = if matches!(self, Netchan::Tls | Netchan::BorrowedTls) {
+            TlsMode::Always
+        } else {
+            TlsMode::Never
+        };
         let node = Node::builder().tls(tls).start().await?;
         let (mut tasks, channel) = (JoinSet::new(), format!("{}/bench/0", setup.address));
         if setup.work == Work::Channels || self == Netchan::Pattern {
@@ -144,7 +150,7 @@ impl Netchan {
 
     async fn receive_channel(self, mut receiver: Receiver, mut tally: Tally) -> Result<Tally> {
         #[cfg(feature = "borrowed")]
-        while self == Netchan::Borrowed && tally.expects_more() {
+        while matches!(self, Netchan::Borrowed | Netchan::BorrowedTls) && tally.expects_more() {
             let batch = receiver.recv_borrowed(usize::MAX).await?.context("the channel is sealed")?;
             batch.iter().for_each(|record| tally.add(record.payload));
         }

@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut};
 
 use super::{About, Case, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::sink::on_threads;
+use crate::tls;
 
 const DECLARE_PUBLISHER: u16 = 0x01;
 const PUBLISH: u16 = 0x02;
@@ -45,27 +46,35 @@ const WINDOW: usize = 20_000;
 const CHUNKS: u16 = 10;
 const DISTANT_CHUNKS: u16 = 64;
 
-pub struct RabbitMq;
+#[derive(Clone, Copy)]
+pub enum RabbitMq {
+    Plain,
+    Tls,
+}
 
 impl System for RabbitMq {
     fn about(&self) -> About {
-        About {
-            id: "rabbitmq",
-            name: "RabbitMQ streams",
-            durability: "page cache",
-            server: Some(Program::RabbitMq),
-        }
+        let (id, name, server) = match self {
+            RabbitMq::Plain => ("rabbitmq", "RabbitMQ streams", Program::RabbitMq),
+            RabbitMq::Tls => ("rabbitmq-tls", "RabbitMQ streams, TLS", Program::RabbitMqTls),
+        };
+        About { id, name, durability: "page cache", server: Some(server) }
     }
 
     fn lacks(&self, case: &Case) -> Option<&'static str> {
-        (case.work == Work::Filter).then_some("the stream protocol filters only whole chunks")
+        match self {
+            RabbitMq::Plain => {
+                (case.work == Work::Filter).then_some("the stream protocol filters only whole chunks")
+            }
+            RabbitMq::Tls => super::with_tls(case),
+        }
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
         let names = stream_names(setup);
         let mut connections = Vec::new();
         for names in names.chunks(STREAMS_PER_CONNECTION) {
-            let mut connection = Connection::open(setup)?;
+            let mut connection = Connection::open(setup, *self)?;
             for (id, name) in (0..).zip(names) {
                 connection.request(CREATE, &[name, EMPTY_MAP])?;
                 connection.request(DECLARE_PUBLISHER, &[&[id], &string(""), name])?;
@@ -92,7 +101,7 @@ impl System for RabbitMq {
         source.finish()?;
         // The next measurement has the same server. It reuses many streams, because creating them takes long.
         if let [name] = &names[..] {
-            Connection::open(setup)?.request(DELETE, &[name])?;
+            Connection::open(setup, *self)?.request(DELETE, &[name])?;
         }
         Ok(())
     }
@@ -103,7 +112,7 @@ impl System for RabbitMq {
         let mut connections = Vec::new();
         for _ in 0..setup.receivers() {
             for names in stream_names(setup).chunks(STREAMS_PER_CONNECTION) {
-                let mut connection = Connection::open(setup)?;
+                let mut connection = Connection::open(setup, *self)?;
                 for (id, name) in (0..).zip(names) {
                     connection.request(SUBSCRIBE, &[&[id], name, &from, &chunks.to_be_bytes(), EMPTY_MAP])?;
                 }
@@ -171,19 +180,26 @@ impl Batch {
     }
 }
 
+trait Transport: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Transport for T {}
+
 /// Exchanges frames: a `u32` length, a `u16` key, a `u16` version, and fields.
 struct Connection {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Transport>>,
     incoming: Vec<u8>,
     outgoing: Vec<u8>,
     unconfirmed: usize,
 }
 
 impl Connection {
-    fn open(setup: &Setup) -> Result<Connection> {
+    fn open(setup: &Setup, mode: RabbitMq) -> Result<Connection> {
         let stream = TcpStream::connect(setup.address)?;
         stream.set_nodelay(true)?;
-        let stream = BufReader::with_capacity(64 << 10, stream);
+        let stream: BufReader<Box<dyn Transport>> = match mode {
+            RabbitMq::Plain => BufReader::with_capacity(64 << 10, Box::new(stream)),
+            RabbitMq::Tls => BufReader::with_capacity(0, Box::new(tls::connect(stream)?)),
+        };
         let mut connection =
             Connection { stream, incoming: Vec::new(), outgoing: Vec::new(), unconfirmed: 0 };
         connection.request(PEER_PROPERTIES, &[EMPTY_MAP])?;
@@ -229,7 +245,8 @@ impl Connection {
         self.outgoing.put_u16(key);
         self.outgoing.put_u16(1);
         fields.iter().for_each(|field| self.outgoing.put_slice(field));
-        Ok(self.stream.get_mut().write_all(&self.outgoing)?)
+        self.stream.get_mut().write_all(&self.outgoing)?;
+        Ok(self.stream.get_mut().flush()?)
     }
 
     /// Reads a frame with this key, and returns its fields.
