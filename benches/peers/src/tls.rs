@@ -14,6 +14,7 @@ use crate::server::certificate;
 pub fn connect(socket: TcpStream) -> Result<impl Read + Write + Send> {
     let (server, mut roots) = (socket.peer_addr()?, RootCertStore::empty());
     roots.add(CertificateDer::from_pem_file(certificate(server))?)?;
+    #[allow(deprecated, reason = "netchan uses ring too")]
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
     let config = ClientConfig::builder_with_provider(provider.into())

@@ -255,8 +255,11 @@ impl Client {
     }
 
     pub(crate) fn require(&self, needed: Permissions, channel: &ChannelName) -> Result<(), Refusal> {
-        self.rights()?
-            .refusal(needed, Some(channel))
-            .map_or(Ok(()), |lack| Err(Refusal::forbidden(lack.text)))
+        match self.rights()?.on(channel).lacking(needed) {
+            Permissions::NONE => Ok(()),
+            lacking => {
+                Err(Refusal::forbidden(format!("the token lacks the right `{lacking}` for this channel")))
+            }
+        }
     }
 }

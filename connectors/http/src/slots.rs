@@ -20,7 +20,7 @@ pub(crate) struct Slots {
     pub(crate) limit: usize,
     all: Arc<Semaphore>,
     readers: Arc<Semaphore>,
-    /// Connections that were closed, and reads that got no slot.
+    /// Connections that were closed at once, or after a read that got no slot.
     pub(crate) refused: AtomicU64,
     /// The last connection got no slot, although it has waited.
     is_full: AtomicBool,
@@ -85,7 +85,7 @@ impl Slots {
             tracing::warn!(
                 limit = self.limit,
                 refused,
-                "too many HTTP connections are open: refusing new ones"
+                "too many HTTP connections are open: closing new ones"
             );
         }
         None

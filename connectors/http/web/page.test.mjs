@@ -236,8 +236,10 @@ test("a channel shows its settings, counts a worker once, and does not list the 
 
 test("plain words are a search, which can go further back", async () => {
   const node = await start();
-  await send(node, "app", ["Can't find C:\\Temp", ...range(0, 20_000)]);
+  await send(node, "app", ["Can't find C:\\Temp", ...range(0, 20_000), "caf\\u00e9"]);
   const page = await open(`${node.url}/#channel=app`);
+  await submit(page, "Filter", '"café"');
+  await texts(page, ".payload").toEqual(["caf\\u00e9"]);
   await submit(page, "Filter", "can't find c:\\temp");
   await sees(page, "No matching records");
   await follow(page, "Search further back");

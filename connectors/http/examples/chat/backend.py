@@ -7,6 +7,7 @@ docs/web-apps.md says how to run it.
 import argparse
 import hashlib
 import json
+import re
 import secrets
 import threading
 import time
@@ -26,7 +27,7 @@ parser.add_argument("--node", default="http://127.0.0.1:4437")
 parser.add_argument("--port", type=int, default=8000)
 parser.add_argument("--token-seconds", type=int, default=600)
 options = parser.parse_args()
-KEY = [line for line in options.key_file.read_text().splitlines() if line and not line.startswith("#")][-1]
+KEY = re.findall(r"^[^#\s]+", options.key_file.read_text(), re.MULTILINE)[-1]  # the newest, without comments
 MAX_QUESTION = 10_000
 
 
@@ -36,7 +37,7 @@ def sign(rights: str, channel: str, seconds: int) -> str:
 
 def write(method: str, channel: str, texts: list[str], headers: dict[str, str]) -> None:
     """Tries for five minutes. That is safe for a PUT, and for a POST that names its producer."""
-    url, body = f"{options.node}/v1/stream/{channel}", json.dumps(texts).encode()
+    url, body = f"{options.node}/v1/stream/{channel}", json.dumps(texts, ensure_ascii=False).encode()
     token = sign("create,publish", channel, 3600)
     headers = {**headers, "Content-Type": "application/json", "Authorization": f"Bearer {token}"}
     deadline = time.monotonic() + 300

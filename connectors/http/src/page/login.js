@@ -19,7 +19,11 @@ export function loginForm({ error, message }, retry) {
   const isFirstVisit = error === "token" && !token.get();
   return emptyState(
     error === "token" ? "This node needs a token" : "Access denied",
-    h("p", {}, "Paste a token from its token file. The token stays in this tab, and is never part of a link."),
+    h(
+      "p",
+      {},
+      "Paste a token from its token file, or one that your application has signed. The token stays in this tab, and is never part of a link.",
+    ),
     form,
     !isFirstVisit && h("p", { role: "alert", class: "bad" }, message),
   );

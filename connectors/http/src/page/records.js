@@ -194,9 +194,13 @@ export class RecordList {
 function asFilter(text) {
   const term =
     /(^|[\s(])(key|payload|value|size|offset|time|header\.\S+|json\S*)(\s+(i?contains|i?matches|in|exists|is)\b|\s*[*^$!]?[=<>~])/;
-  return !text || term.test(text) || /[=!<>]=|\b(json|header)\.['"]/.test(text)
-    ? text
-    : `payload icontains '${text.replace(/['\\]/g, "\\$&")}'`;
+  if (!text || term.test(text) || /[=!<>]=|\b(json|header)\.['"]/.test(text)) return text;
+  const words = text.replace(/^"([^"]+)"$/, "$1");
+  // Many programs write JSON with only ASCII in it.
+  const escaped = words.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  return [...new Set([words, escaped])]
+    .map((form) => `payload icontains '${form.replace(/['\\]/g, "\\$&")}'`)
+    .join(" or ");
 }
 
 /** @type {(record: LogRecord) => string} */
