@@ -50,22 +50,22 @@ async fn check(site: &Site, request: &Request, response: &Response, before: &[(S
         assert_eq!(site.channels().await, before);
     }
     let Some(name) = channel(request).filter(|_| response.status().is_success()) else { return };
+    let stored_type = async || media_type(site.answer(&bare("HEAD", request.uri().path())).await.headers());
     match *request.method() {
         Method::GET if response.status() == 200 => {
-            let head = site.answer(&bare("HEAD", request.uri().path())).await;
-            reads::check(request, response, &media_type(head.headers()), &site.payloads(&name).await);
+            reads::check(request, response, &stored_type().await, &site.payloads(&name).await);
         }
         Method::PUT | Method::POST => {
             let start =
                 before.iter().find(|(known, ..)| *known == name).map_or(0, |(_, end, _)| *end as usize);
-            check_write(request, response, start, &site.payloads(&name).await[start..]);
+            check_write(request, response, &stored_type().await, start, &site.payloads(&name).await[start..]);
         }
         Method::DELETE => assert!(site.channels().await.iter().all(|(known, ..)| *known != name)),
         _ => {}
     }
 }
 
-fn check_write(request: &Request, response: &Response, start: usize, stored: &[Bytes]) {
+fn check_write(request: &Request, response: &Response, stored_type: &str, start: usize, stored: &[Bytes]) {
     let both = |name| [request.headers(), response.headers()].map(|headers| header(headers, name));
     let assert_echo = |name| assert_eq!(both(name)[0], both(name)[1], "{name}");
     assert_eq!(both("stream-next-offset")[1].map(reads::offset), Some(start + stored.len()));
@@ -77,7 +77,7 @@ fn check_write(request: &Request, response: &Response, start: usize, stored: &[B
     if is_repeated {
         return assert!(stored.is_empty());
     }
-    assert_eq!(records::split(request).as_deref(), Some(stored));
+    assert_eq!(records::split(request, stored_type).as_deref(), Some(stored));
     let mut encodings = request.headers().get_all("content-encoding").iter();
     assert!(
         encodings.all(|it| it.as_bytes().eq_ignore_ascii_case(b"identity")),

@@ -18,6 +18,9 @@ pub(super) fn check(request: &Request, response: &Response, media_type: &str, pa
     let Some(mut next) = start(request, payloads.len()) else { return };
     let is_base64 = has_events && format.is_none() && !is_json && !media_type.starts_with("text/");
     assert_eq!(response.headers().contains_key("stream-sse-data-encoding"), is_base64);
+    if has_events && format.is_none() && media_type.starts_with("text/") {
+        return check_text(&events(response.body()), payloads, next);
+    }
     let mut compare = |body: &[u8], end: &str| {
         let part = &payloads[next..offset(end)];
         next += part.len();
@@ -46,6 +49,28 @@ pub(super) fn check(request: &Request, response: &Response, media_type: &str, pa
         compare(response.body(), header(response.headers(), "stream-next-offset").expect("an offset"));
     }
     assert!(next == payloads.len() || live.as_deref() == Some("long-poll"), "records are missing");
+}
+
+/// NC-HTP-009: the events up to each id have the whole characters of the records up to there.
+fn check_text(events: &[Event], payloads: &[Bytes], start: usize) {
+    let continues = matches!(payloads[start..].concat()[..], [b'\n' | 0x80..0xc0, ..]);
+    let text_until = |end: usize, is_closed: bool| {
+        let bytes = payloads[if continues { 0 } else { start }..end].concat();
+        let last = bytes.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
+        let waits = !is_closed && str::from_utf8(last).is_err_and(|error| error.error_len().is_none());
+        as_text(&bytes[..bytes.len() - if waits { last.len() } else { 0 }])
+    };
+    let mut text = text_until(start, false);
+    for Event { kind, data, id } in events {
+        if kind == "data" {
+            text += data;
+        } else {
+            let control: Value = serde_json::from_str(data).expect("JSON");
+            assert_eq!((&**kind, control["streamNextOffset"].as_str()), ("control", Some(&**id)));
+            assert_eq!(text, text_until(offset(id), control["streamClosed"] == true));
+        }
+    }
+    assert_eq!(events.last().map(|last| (&*last.kind, offset(&last.id))), Some(("control", payloads.len())));
 }
 
 /// The number of records before a position in either spelling.

@@ -26,7 +26,8 @@ pub fn http_records(data: &[u8]) {
     let media_type = media_type(put.headers());
     let is_reserved = valid.partition().is_some() || name == "__ds" || name.starts_with("__ds/");
     let is_storable = content_type.len() <= 200 && str::from_utf8(content_type.as_bytes()).is_ok();
-    let expected = split(&put).filter(|_| !is_reserved && is_storable && is_media_type(&media_type));
+    let expected =
+        split(&put, &media_type).filter(|_| !is_reserved && is_storable && is_media_type(&media_type));
     Site::with("*", async |site| {
         let created = site.answer(&put).await;
         assert_eq!(created.status(), if expected.is_some() { 201 } else { 400 });
@@ -46,17 +47,23 @@ pub fn http_records(data: &[u8]) {
     });
 }
 
-/// The records in the body of a write, or `None` if it must be refused.
-pub(super) fn split(request: &Request) -> Option<Vec<Bytes>> {
+/// The records in the body of a write to a channel of this type, or `None` if it must be refused.
+pub(super) fn split(request: &Request, stored_type: &str) -> Option<Vec<Bytes>> {
     let body = request.body();
     if body.is_empty() {
         return Some(Vec::new());
     }
-    if media_type(request.headers()) != "application/json" {
+    if stored_type != "application/json" {
         return Some(vec![body.clone()]);
     }
-    let whole: &RawValue = serde_json::from_slice(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body)).ok()?;
-    let values = serde_json::from_str(whole.get()).unwrap_or(vec![whole]);
+    let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
+    let values = if media_type(request.headers()) == stored_type {
+        let whole: &RawValue = serde_json::from_slice(text).ok()?;
+        serde_json::from_str(whole.get()).unwrap_or(vec![whole])
+    } else {
+        let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        lines.map(|line| serde_json::from_slice(line).ok()).collect::<Option<_>>()?
+    };
     Some(values.iter().map(|value| body.slice_ref(value.get().as_bytes())).collect())
 }
 

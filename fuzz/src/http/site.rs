@@ -40,6 +40,9 @@ impl Site {
         let Ok(response) = self.service.clone().call(request.clone().map(Full::new)).await;
         let ((head, mut frames), mut body) = (response.into_parts(), Vec::new());
         while let Ok(Some(frame)) = timeout(WAIT, frames.frame()).await {
+            if frame.as_ref().is_err_and(|error| error.to_string().contains("the filter cannot judge")) {
+                break;
+            }
             body.extend(frame.expect("a whole response").into_data().expect("no trailers"));
         }
         assert_eq!(head.headers["x-content-type-options"], "nosniff");
