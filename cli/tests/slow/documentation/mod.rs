@@ -165,3 +165,19 @@ fn run_text(page: &str, text: &str, least: usize) {
         assert_eq!(output, step.output, "{page}: $ {}\nstderr: {}", step.command, done.stderr);
     }
 }
+
+/// The matches of `pattern` in a file, between a heading and the next `end`.
+fn names_in(file: &str, (heading, end): (&str, &str), pattern: &str) -> std::collections::BTreeSet<String> {
+    let (text, pattern) = (read_page(file), regex::Regex::new(pattern).unwrap());
+    let part = text.split_once(heading).unwrap().1.split_once(end).unwrap().0;
+    pattern.captures_iter(part).map(|found| found[1].to_owned()).collect()
+}
+
+#[test]
+fn the_manual_lists_exactly_the_kinds_of_errors_and_the_exit_codes() {
+    let kinds = names_in("node/src/error.rs", ("pub enum ErrorKind", "\n}"), r"\n    ([A-Z]\w+)");
+    assert_eq!(names_in("docs/library.md", ("| kind | cause |", "\n\n"), r"`(\w+)`"), kinds);
+    let codes = names_in("cli/src/exit.rs", ("enum Exit", "\n}"), r" = (\d+),");
+    assert_eq!(names_in("docs/commands.md", ("| code |", "\n\n"), r"\n\| (\d+) "), codes);
+    assert!(kinds.contains("Gap") && codes.contains("143"));
+}
