@@ -152,10 +152,16 @@ fn an_address_beyond_loopback_needs_a_strong_token_and_tls_or_insecure() {
 fn connections_get_a_sixth_of_the_open_files() {
     let dir = TestDir::new();
     let (mut node, url) = start(&dir, &format!("sh -c 'ulimit -n 240; exec {SERVE}'"));
-    let connect = |_| TcpStream::connect(url.split('/').nth(2).unwrap()).unwrap();
-    let mut all: Vec<_> = (0..=40).map(connect).collect();
-    all[40].set_read_timeout(Some(TIMEOUT)).unwrap();
-    assert_eq!(all[40].read(&mut [0]).unwrap(), 0);
+    let connect = || TcpStream::connect(url.split('/').nth(2).unwrap()).unwrap();
+    // A connection without a request would make room for the next one.
+    let _used = [(); 40].map(|()| {
+        let mut socket = connect();
+        socket.write_all(b"GET /healthz HTTP/1.1\r\n\r\n").unwrap();
+        socket.read_exact(&mut [0]).map(|()| socket).unwrap()
+    });
+    let mut last = connect();
+    last.set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert_eq!(last.read(&mut [0]).unwrap(), 0);
     node.wait_for_line("40 HTTP connections are open");
 }
 

@@ -82,11 +82,7 @@ impl Slots {
     fn refuse(&self) -> Option<OwnedSemaphorePermit> {
         let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
         if refused.is_power_of_two() {
-            tracing::warn!(
-                limit = self.limit,
-                refused,
-                "too many HTTP connections are open: closing new ones"
-            );
+            tracing::warn!(refused, "{} HTTP connections are open: closing new ones", self.taken());
         }
         None
     }

@@ -241,6 +241,7 @@ fn made(seal: &str) -> TestDir {
     fs::write(dir.path("app.log"), app).unwrap();
     fs::write(dir.path("orders.csv"), orders).unwrap();
     fs::write(dir.path("token"), format!("{TOKEN}\n")).unwrap();
+    fs::write(dir.path("jwt.key"), "the key with which an application signs\n").unwrap();
     fs::write(dir.path("readers.token"), "the token of those who read\n").unwrap();
     fs::write(dir.path("senders.token"), "the token of those who send\n").unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
