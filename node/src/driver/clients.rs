@@ -20,6 +20,15 @@ use crate::wake::lock;
 /// How long a request waits until some program holds this machine's data directory.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Returns true if the request can safely be carried out twice.
+fn only_reads(request: &Request) -> bool {
+    use Request::{Bucket, Cursors, Describe, Groups, List, Members, Readers, Stat, Status};
+    matches!(
+        request,
+        Bucket | Cursors(_) | Describe(_) | Groups(_) | List(_) | Members(_) | Readers(_) | Stat(_) | Status
+    )
+}
+
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Sends a request to `remote`, or without one to the owner of this machine's data directory. Returns the
     /// reply, or all pages of it.
@@ -58,6 +67,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         while let Some(request) = next {
             let page = match pool.request(request.clone(), about(&request, remote), self.now()).await? {
                 Ok(page) => page,
+                // A node that loses its bucket closes the connections of senders, and still answers on new ones.
+                Err(error) if error.is_retryable() && only_reads(&request) => return None,
                 Err(error) => return Some(Err(error)),
             };
             next = next_page(&request, &page, &mut items);

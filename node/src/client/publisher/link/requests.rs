@@ -1,4 +1,4 @@
-//! The requests that use the connection of publishers. None is ever sent twice, so a connection that may be dead gets none.
+//! The requests that use the connection of publishers. A change is never sent twice, so a connection that may be dead gets none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
