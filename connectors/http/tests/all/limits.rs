@@ -1,6 +1,9 @@
 //! The table of limits in `docs/http.md`.
 
+use std::pin::pin;
+
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use http_body_util::StreamBody;
@@ -158,14 +161,40 @@ async fn a_long_poll_has_a_chunk_and_a_read_that_is_not_live_has_all() {
     assert_eq!(event.data.len(), MIB / 8 + 1);
 }
 
+async fn get_in_http_1_0(site: &Site, path: &str) -> Reply {
+    let mut request = request(&format!("GET {path}"), &[], "");
+    *request.version_mut() = hyper::Version::HTTP_10;
+    site.answer(request).await
+}
+
+/// Lets a second pass whenever `work` has to wait, as on a slow disk.
+async fn slowly<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    loop {
+        if let Some(result) = work.as_mut().now_or_never() {
+            return result;
+        }
+        // The paused clock stands still while a job blocks.
+        sleep(SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn finding_a_length_for_http_1_0_ends_after_30_seconds() {
+    let (site, query) = (filled(48).await, "a?filter=offset!=0");
+    let start = Instant::now();
+    slowly(get_in_http_1_0(&site, query)).await.is(400).error("unsupported").await;
+    assert!((30 * SECOND..60 * SECOND).contains(&start.elapsed()));
+    let first =
+        slowly(get_in_http_1_0(&site, &format!("{query}&offset=-1"))).await.has("stream-up-to-date", "");
+    let len = 48 * MIB - MIB / 8 - site.read(&format!("{query}&offset={}", first.offset())).await.len();
+    assert_eq!(first.has("content-length", &len.to_string()).text().await.len(), len);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_long_response_has_a_length_in_http_1_0() {
     let (site, value) = (Site::in_memory().await, format!("\"{}\"", "x".repeat(MIB / 8)));
-    let get = async |path: &str| {
-        let mut request = request(&format!("GET {path}"), &[], "");
-        *request.version_mut() = hyper::Version::HTTP_10;
-        site.answer(request).await
-    };
+    let get = async |path: &str| get_in_http_1_0(&site, path).await;
     site.call("PUT a", &[], "").await.is(201);
     for _ in 0..7 {
         site.send("a", &[&value]).await;
