@@ -12,10 +12,11 @@ use netchan_proto::filter::terms::Field;
 use super::headers::MediaType;
 use crate::response::Refusal;
 
-/// It leaves out indented JSON, and a log message with JSON below it.
+/// It leaves out indented JSON, and a log message with one JSON line in it. Unlike uploaded lines, such a message does not end with a newline.
 static SEVERAL_VALUES: LazyLock<Option<Filter>> = LazyLock::new(|| {
-    Filter::parse(r"payload contains '\n' and payload matches '(?s)^\s*\{.*\n\s*\{' and not payload is json")
-        .ok()
+    let (after_json, after_text) = (r"^\s*\{.*\n\s*\{", r"\n\{[^\n]*\}\r?\n(.*\n)?(\{|$)");
+    let lines = format!("payload matches '(?s){after_json}|{after_text}'");
+    Filter::parse(&format!(r"payload contains '\n' and {lines} and not payload is json")).ok()
 });
 /// This also finds a line that is split between two uploads.
 static NOT_ONE_VALUE: LazyLock<Option<Filter>> =

@@ -55,7 +55,16 @@ async fn a_json_channel_stores_all_lines_of_an_upload_or_none() {
 #[tokio::test]
 async fn a_filter_refuses_a_record_that_it_would_misjudge() {
     let (one, two) = ("{\"n\":1}\n", "{\"n\":0}\n{\"n\":1}\n");
-    for (kind, body) in [(LINES, two), (LINES, "{\"n\":"), (TEXT, two), (TEXT, "{}\nplain\n{\"n\":1}")] {
+    for (kind, body) in [
+        (LINES, two),
+        (LINES, "{\"n\":"),
+        (TEXT, two),
+        (TEXT, "{}\nplain\n{\"n\":1}"),
+        (TEXT, "plain\n{\"n\":1}\n"),
+        (TEXT, "plain\r\n{\"n\":1}\r\nplain\r\n"),
+        (TEXT, "plain\n{\"n\":0}\nplain\n{\"n\":1}"),
+        (TEXT, "\u{feff}{\"n\":0}\n{\"n\":1}\n"),
+    ] {
         let site = Site::in_memory().await;
         let offset = site.call("PUT a", &[kind], one).await.offset();
         assert_eq!(site.read("a?filter=json.n==1").await, one);
@@ -70,4 +79,12 @@ async fn a_filter_refuses_a_record_that_it_would_misjudge() {
         site.get("a?filter=json.n==1").await.body().await.unwrap_err();
         assert_eq!(site.read("a?offset=-1").await, [one, body].concat());
     }
+}
+
+#[tokio::test]
+async fn a_filter_takes_indented_json_and_a_message_of_several_lines_for_one_record_each() {
+    let (site, indented) = (Site::in_memory().await, "{\"n\": 1, \"list\": [\n{},\n{}\n]}\n");
+    site.call("PUT a", &[TEXT], indented).await.is(201);
+    site.send("a", &["request:\n{\"n\":1}", "failed:\n{\"n\":1}\n  at main", "plain\nplain\n"]).await;
+    assert_eq!(site.read("a?filter=json.n==1").await, indented);
 }
