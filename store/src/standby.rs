@@ -106,7 +106,7 @@ mod tests {
 
     /// NC-DSK-115
     #[test]
-    #[cfg_attr(windows, ignore = "there is no standby on Windows")]
+    #[cfg(unix)]
     fn the_settings_of_one_standby_count_while_it_waits() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let (standby, limit) = (Standby::of(Some(dir.path())), Settings::default().max_bytes(Some(1 << 20)));
