@@ -6,7 +6,7 @@ use std::mem::{replace, take};
 use bytes::Bytes;
 use netchan::{BorrowedRecord, ChannelName, Position};
 use netchan_formats::{Encoder, Escape, Style};
-use serde_json::value::RawValue;
+use serde::de::{Error, IgnoredAny};
 
 use super::headers::MediaType;
 use super::query::Format;
@@ -88,7 +88,7 @@ impl Chunk {
             Form::Joined => self.bytes.extend_from_slice(record.payload),
             Form::Array => {
                 let value = without_byte_order_mark(record.payload);
-                serde_json::from_slice::<&RawValue>(value)?;
+                validate_json(value)?;
                 self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
                 self.bytes.extend_from_slice(value);
             }
@@ -130,5 +130,34 @@ impl Chunk {
             self.bytes.extend_from_slice(if take(&mut self.is_in_array) { b"]" } else { b"[]" });
         }
         take(&mut self.bytes)
+    }
+}
+
+/// Takes half the time of parsing a `RawValue`, which would limit the rate of a backlog.
+fn validate_json(value: &[u8]) -> serde_json::Result<()> {
+    // `IgnoredAny` does not check the encoding of strings.
+    if !value.is_ascii() {
+        str::from_utf8(value).map_err(serde_json::Error::custom)?;
+    }
+    serde_json::from_slice::<IgnoredAny>(value).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::value::RawValue;
+
+    use super::*;
+
+    #[test]
+    fn a_value_with_any_one_fault_is_valid_if_an_upload_would_be() {
+        let whole = r#" {"a":[1,-0.5e+3,true,null,{}],"é\n\ud800":"\\\"","b":1e999} "#.as_bytes();
+        assert!(validate_json(whole).is_ok());
+        for (at, byte) in (0..whole.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            for rest in [&whole[at..], &whole[at + 1..], &[]] {
+                let value = [&whole[..at], &[byte], rest].concat();
+                let expected = serde_json::from_slice::<&RawValue>(&value).is_ok();
+                assert_eq!(validate_json(&value).is_ok(), expected, "{}", value.escape_ascii());
+            }
+        }
     }
 }
