@@ -108,9 +108,8 @@ pub const MIN_DIFFERENT_BYTES: usize = 8;
 pub const MAX_CHANNEL_RIGHTS: usize = 2 << 10;
 /// Bytes of a token in RELAYED: the block size of SHA-256, beyond which HMAC replaces a key by its hash.
 pub const MAX_HMAC_KEY: usize = 64;
-/// Bytes of queued output at which a connection stops accepting more data: four full batches with the headers of their frames.
-/// One read from a log then leaves in one write.
-pub const MAX_OUTBOUND_BYTES: usize = 257 << 10;
+/// Bytes of queued output at which a connection stops accepting more data.
+pub const MAX_OUTBOUND_BYTES: usize = 256 << 10;
 /// Smallest read from a socket, and the number of unparsed bytes that every connection may hold: 4 KiB.
 pub const MIN_READ: usize = 4 << 10;
 /// Largest read from a socket: 256 KiB.
