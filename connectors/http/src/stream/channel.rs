@@ -21,6 +21,9 @@ use crate::response::JSON;
 
 /// How long a request waits for a program that is taking over the data directory.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a query is repeated, and the pause between its attempts.
+const REPEATED_FOR: Duration = Duration::from_secs(1);
+const REPEAT_PAUSE: Duration = Duration::from_millis(20);
 /// How long the state stays in memory after a request.
 const CACHED_FOR: Duration = Duration::from_secs(30);
 
@@ -98,7 +101,8 @@ impl Channel {
 
     /// The position at an offset, with the epoch that a reader would have there.
     pub(super) async fn position(&self, log: LogId, offset: Offset) -> Result<Position, Error> {
-        beginning(&mut self.receiver(Start::Offset(offset)).window(1).open().await?, log)
+        let open = || self.receiver(Start::Offset(offset)).window(1).open();
+        over_handover(|| async { beginning(&mut open().await?, log) }).await
     }
 
     /// Like [`position`](Self::position), but it mostly needs no receiver, which would put the channel's expiry off.
@@ -166,7 +170,7 @@ impl Channel {
     }
 
     async fn ask_end(&self) -> Result<LogEnd, Error> {
-        let LogInfo { id, next, sealed, .. } = self.node.info(&self.target).await?;
+        let LogInfo { id, next, sealed, .. } = over_handover(|| self.node.info(&self.target)).await?;
         Ok(LogEnd { id, next, sealed })
     }
 
@@ -188,7 +192,7 @@ impl Channel {
 
     /// Reads the notes. If one says that the channel was to be sealed after its records, it does that.
     async fn read_state(&self, info: &mut LogEnd) -> Result<State, Error> {
-        let described = self.node.settings(&self.target).await?;
+        let described = over_handover(|| self.node.settings(&self.target)).await?;
         let stored = Config::decode(&self.producer(notes::creator()).await?.1)?;
         let writers = Writers::new(Arc::clone(&self.kept_writers));
         let sequenced = match self.writer(&writers, notes::sequencer()).await {
@@ -262,6 +266,20 @@ impl Channel {
         let is_idle = lock(&self.used).elapsed() >= CACHED_FOR;
         lock(&state.sender).take_if(|(sender, _)| is_idle || sender.is_closed());
         !is_idle
+    }
+}
+
+/// Repeats a query that fails for a moment: a program closes its connections when it hands the data directory to another.
+async fn over_handover<T, F: Future<Output = Result<T, Error>>>(query: impl Fn() -> F) -> Result<T, Error> {
+    let mut first_failure = None;
+    loop {
+        match query().await {
+            Err(error)
+                if error.is_retryable()
+                    && first_failure.get_or_insert_with(Instant::now).elapsed() < REPEATED_FOR => {}
+            result => return result,
+        }
+        tokio::time::sleep(REPEAT_PAUSE).await;
     }
 }
 
