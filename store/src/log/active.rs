@@ -12,7 +12,7 @@ use super::state::{Refusal, SpaceLimit};
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
 use crate::disk::{DiskFile, Open};
-use crate::error::is_shortage;
+use crate::error::{is_short_of_files, is_shortage};
 use crate::sync::locked;
 use crate::{WhenFull, reserve};
 
@@ -110,6 +110,15 @@ impl Writer {
     /// records, but those in the queue are written as long as there is space. After this a write lacks nothing, so batches taken
     /// from the queue need not be put back.
     pub(super) fn reserve(&mut self, log: &LogCore, end: u64) -> Result<(), WriteFailure> {
+        if self.must_sync_dir {
+            // A failed sync cannot be repeated. One that could not open the directory has not been tried.
+            log.env.disk.sync_dir(&log.dir).map_err(|source| WriteFailure {
+                action: "syncing the directory of",
+                may_retry: is_short_of_files(&source),
+                source,
+            })?;
+            self.must_sync_dir = false;
+        }
         let file = self.open_file(log)?;
         if end <= self.allocated {
             return Ok(());

@@ -22,6 +22,7 @@ pub(crate) struct IdleLog {
     pub(crate) info: LogInfo,
     /// A log remembers only 256 epochs, so a pause must not begin a new one.
     pub(super) has_own_epoch: bool,
+    pub(super) must_sync_dir: bool,
     /// It tells a clock that was set meanwhile from time that has passed.
     pub(super) times: LogClock,
 }
@@ -121,6 +122,6 @@ impl Log {
         writer.is_stopped = true;
         let (has_own_epoch, times) = (state.has_own_epoch(), state.queue.times.clone());
         let meta = log.meta(writer.options, state.start, self.content().cloned());
-        Some((meta, IdleLog { info, has_own_epoch, times }, trim_in))
+        Some((meta, IdleLog { info, has_own_epoch, must_sync_dir: writer.must_sync_dir, times }, trim_in))
     }
 }

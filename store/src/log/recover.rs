@@ -62,6 +62,8 @@ struct LogEnd {
     pending_tail: Option<PendingTail>,
     /// The end of the newest segment, if it could not be written again.
     uncertain: Option<Uncertain>,
+    /// The sync of the directory is left to the first write.
+    must_sync_dir: bool,
 }
 
 type Recovered = (Arc<dyn DiskFile>, LogEnd);
@@ -195,6 +197,7 @@ impl Recovery<'_> {
             lost_to: None,
             pending_tail: None,
             uncertain: None,
+            must_sync_dir: false,
         };
         self.restore_seal(&segment, &mut end);
         self.segments.push(Arc::new(segment));
@@ -228,7 +231,10 @@ impl Recovery<'_> {
         let mut end = self.end_before(segment, head.as_ref(), &*file).map_err(io("reading"))?;
         self.read_batches(segment, &*file, &mut end).map_err(io("reading"))?;
         self.restore_seal(segment, &mut end);
-        if self.idle(&end).is_some() && file.size().is_ok_and(|size| size == end.at.pos) {
+        if let Some(idle) = self.idle(&end)
+            && file.size().is_ok_and(|size| size == end.at.pos)
+        {
+            end.must_sync_dir = idle.must_sync_dir;
             return Ok(Some((file, end))); // this store has synced all of it
         }
         let is_certain = end.lost_to.is_some() || end.seal == Some(end.at.pos);
@@ -241,6 +247,7 @@ impl Recovery<'_> {
             };
         }
         if self.is_as_closed(&end) && file.size().is_ok_and(|size| size == end.at.pos) {
+            end.must_sync_dir = true;
             self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
             return Ok(Some((file, end)));
         }
@@ -299,6 +306,7 @@ impl Recovery<'_> {
             lost_to: None,
             pending_tail: None,
             uncertain: None,
+            must_sync_dir: false,
         };
         if let Some(head) = head {
             segment.index().start_at(head.data_start);
@@ -500,6 +508,7 @@ impl Recovery<'_> {
             trim_at: None,
             unwritten: (Vec::new(), 0),
             must_roll: false,
+            must_sync_dir: end.must_sync_dir,
             torn_tail,
             uncertain: end.uncertain,
         };

@@ -73,6 +73,9 @@ pub(super) struct Writer {
     pub(super) unwritten: (Vec<StoredBatch>, usize),
     /// The file of a next segment may exist. Nothing may follow in the current one.
     pub(super) must_roll: bool,
+    /// The log was opened without a sync. A power cut could bring back a next segment that was removed after a failure, and that
+    /// would hide later records.
+    pub(super) must_sync_dir: bool,
     /// Bytes after the end of the log. Nothing is written before they are set aside.
     pub(super) torn_tail: Option<TornTail>,
     /// The end of the log that may be in memory only, because there was no space to write it again when the log was opened. It is
@@ -89,6 +92,7 @@ impl Writer {
             && self.file.is_some()
             && self.stalled.is_none()
             && !self.must_roll
+            && !self.must_sync_dir
             && self.torn_tail.is_none()
             && self.uncertain.is_none()
             && state.queue.times.is_saved()

@@ -458,3 +458,32 @@ fn a_log_gives_up_its_tail_without_a_sync() {
     assert!(tail_bytes(&late) > 0 && tail_bytes(&early) + tail_bytes(&late) <= budget);
     assert_eq!(early.durable(), Offset(1), "only the first record of an epoch is synced");
 }
+
+/// NC-DSK-045
+#[test]
+fn a_segment_whose_creation_failed_does_not_come_back_to_hide_later_records() {
+    for (seed, failing, rests) in (0..64).map(|seed| (seed, 1 + seed % 2, seed % 4 < 2)) {
+        let (disk, large) = (SimDisk::new(seed), "x".repeat(3000));
+        let store = open(&disk);
+        let reopen = |store: &Store| store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
+        let log = reopen(&store);
+        append(&log, &large);
+        rest(&store);
+        disk.fail_sync(failing);
+        append(&log, &large); // it needs a new segment
+        commit(&store);
+        assert!(log.poisoned().is_some());
+        drop((log, reopen(&store)));
+        if rests {
+            rest(&store);
+        }
+        let log = reopen(&store);
+        append(&log, "small");
+        rest(&store);
+        let durable = texts(&log);
+        assert_eq!(durable.last().unwrap(), "small");
+        disk.crash();
+        drop((log, store));
+        assert!(texts(&reopen(&open(&disk))) == durable, "seed {seed}");
+    }
+}
