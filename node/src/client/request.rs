@@ -1,7 +1,7 @@
 //! Sends one request to another node and waits for the reply.
 //!
-//! Owns a connection for as long as that takes. Lists come in pages, which are fetched over the same connection. Nothing is
-//! sent twice: a lost connection is an error, except where the request may [wait](PendingRequest::wait_until) and was not sent yet.
+//! Owns a connection for as long as that takes. Lists come in pages, which are fetched over the same connection. A lost
+//! connection is an error, unless the request may [wait](PendingRequest::wait_until). No change is carried out twice.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -61,7 +61,7 @@ impl PendingRequest {
     }
 
     /// Until then, connects again if the node cannot be reached or is stopping. For a data directory whose owner may be
-    /// changing.
+    /// changing. If the reply is lost, only a request that changes nothing is sent again.
     #[must_use]
     pub fn wait_until(self, until: Instant) -> PendingRequest {
         PendingRequest { retry_until: until, ..self }
@@ -81,6 +81,13 @@ impl PendingRequest {
     fn retry(&mut self, error: &Error, now: Instant) -> bool {
         let may_retry = !self.is_over && self.stream.is_none() && now < self.retry_until;
         may_retry && self.reconnect.lost(error.clone(), now).is_some()
+    }
+
+    fn on_lost(&mut self, error: Error, is_final: bool, now: Instant) {
+        self.stream.take_if(|_| error.is_retryable() && only_reads(&self.request));
+        if is_final || !self.retry(&error, now) {
+            self.finish(Err(error));
+        }
     }
 
     fn finish(&mut self, outcome: Result<Vec<Reply>, Error>) {
@@ -154,10 +161,17 @@ impl PendingRequest {
         if self.reconnect.tries_other_token() && !std::mem::replace(&mut self.has_renewed, true) {
             self.retry_until = self.retry_until.max(now.plus(HANDSHAKE_TIMEOUT));
         }
-        if is_final(error) || !self.retry(&told, now) {
-            self.finish(Err(told));
-        }
+        self.on_lost(told, is_final(error), now);
     }
+}
+
+/// Returns true if the request can safely be carried out twice.
+pub(crate) fn only_reads(request: &Request) -> bool {
+    use Request::{Bucket, Cursors, Describe, Groups, List, Members, Readers, Stat, Status};
+    matches!(
+        request,
+        Bucket | Cursors(_) | Describe(_) | Groups(_) | List(_) | Members(_) | Readers(_) | Stat(_) | Status
+    )
 }
 
 /// The node, and the channel if the request is about one.
@@ -240,10 +254,7 @@ impl Machine for PendingRequest {
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        let told = why.to_error(self.about());
-        if why.is_final() || !self.retry(&told, now) {
-            self.finish(Err(told));
-        }
+        self.on_lost(why.to_error(self.about()), why.is_final(), now);
     }
 
     fn is_over(&self) -> bool {

@@ -8,7 +8,7 @@ use netchan_proto::LogInfo;
 use netchan_proto::wire::{List, NamePrefix, Reply, Request};
 
 use crate::client::jobs::{Closing, JobClient, Role};
-use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page};
+use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page, only_reads};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::Error;
@@ -19,15 +19,6 @@ use crate::wake::lock;
 
 /// How long a request waits until some program holds this machine's data directory.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Returns true if the request can safely be carried out twice.
-fn only_reads(request: &Request) -> bool {
-    use Request::{Bucket, Cursors, Describe, Groups, List, Members, Readers, Stat, Status};
-    matches!(
-        request,
-        Bucket | Cursors(_) | Describe(_) | Groups(_) | List(_) | Members(_) | Readers(_) | Stat(_) | Status
-    )
-}
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Sends a request to `remote`, or without one to the owner of this machine's data directory. Returns the

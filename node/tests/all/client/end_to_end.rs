@@ -435,6 +435,24 @@ fn a_request_that_may_wait_is_retried_until_its_deadline() {
 }
 
 #[test]
+fn after_a_lost_reply_only_a_query_that_may_wait_is_sent_again() {
+    let (stat, delete) = (Request::Stat(name("my_log")), Request::Delete(name("my_log")));
+    let lost = Err(ErrorKind::Unreachable);
+    for (request, until, expected) in [(&stat, u64::MAX, Ok(1)), (&stat, 0, lost), (&delete, u64::MAX, lost)]
+    {
+        let run = |wire: &mut Wire| {
+            let mut request = PendingRequest::new(&client_node(), request.clone(), "this machine")
+                .wait_until(Instant(until));
+            wire.run(&mut request, &mut filled(3, true, false));
+            request.take_replies().unwrap().map(|replies| replies.len()).map_err(|error| error.kind())
+        };
+        let mut whole = Wire::new();
+        assert_eq!(run(&mut whole), Ok(1));
+        assert_eq!(run(&mut Wire { to_client: whole.passed_to_client - 1, ..Wire::new() }), expected);
+    }
+}
+
+#[test]
 fn a_local_sender_behaves_like_a_remote_one() {
     let node = TestNode::new();
     let log = node.log("my_log");
