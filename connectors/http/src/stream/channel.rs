@@ -21,9 +21,8 @@ use crate::response::JSON;
 
 /// How long a request waits for a program that is taking over the data directory.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a query is repeated, and the pause between its attempts.
-const REPEATED_FOR: Duration = Duration::from_secs(1);
-const REPEAT_PAUSE: Duration = Duration::from_millis(20);
+/// The pause between two attempts to reach that program.
+const PAUSE: Duration = Duration::from_millis(20);
 /// How long the state stays in memory after a request.
 const CACHED_FOR: Duration = Duration::from_secs(30);
 
@@ -101,8 +100,7 @@ impl Channel {
 
     /// The position at an offset, with the epoch that a reader would have there.
     pub(super) async fn position(&self, log: LogId, offset: Offset) -> Result<Position, Error> {
-        let open = || self.receiver(Start::Offset(offset)).window(1).open();
-        over_handover(|| async { beginning(&mut open().await?, log) }).await
+        Ok(open_in(log, || self.receiver(Start::Offset(offset)).window(1)).await?.1)
     }
 
     /// Like [`position`](Self::position), but it mostly needs no receiver, which would put the channel's expiry off.
@@ -170,7 +168,7 @@ impl Channel {
     }
 
     async fn ask_end(&self) -> Result<LogEnd, Error> {
-        let LogInfo { id, next, sealed, .. } = over_handover(|| self.node.info(&self.target)).await?;
+        let LogInfo { id, next, sealed, .. } = self.node.info(&self.target).await?;
         Ok(LogEnd { id, next, sealed })
     }
 
@@ -192,7 +190,7 @@ impl Channel {
 
     /// Reads the notes. If one says that the channel was to be sealed after its records, it does that.
     async fn read_state(&self, info: &mut LogEnd) -> Result<State, Error> {
-        let described = over_handover(|| self.node.settings(&self.target)).await?;
+        let described = self.node.settings(&self.target).await?;
         let stored = Config::decode(&self.producer(notes::creator()).await?.1)?;
         let writers = Writers::new(Arc::clone(&self.kept_writers));
         let sequenced = match self.writer(&writers, notes::sequencer()).await {
@@ -269,32 +267,49 @@ impl Channel {
     }
 }
 
-/// Repeats a query that fails for a moment: a program closes its connections when it hands the data directory to another.
-async fn over_handover<T, F: Future<Output = Result<T, Error>>>(query: impl Fn() -> F) -> Result<T, Error> {
-    let mut first_failure = None;
+/// Opens a receiver in this log, and returns where it begins. `open` alone returns without a position if its first connection
+/// fails, as while the data directory changes hands.
+pub(super) async fn open_in(
+    log: LogId,
+    builder: impl Fn() -> ReceiverBuilder,
+) -> Result<(Receiver, Position), Error> {
+    let began = Instant::now();
     loop {
-        match query().await {
-            Err(error)
-                if error.is_retryable()
-                    && first_failure.get_or_insert_with(Instant::now).elapsed() < REPEATED_FOR => {}
-            result => return result,
+        let mut receiver = builder().open().await?;
+        let position = receiver.position();
+        if let Some(position) = position.filter(|position| position.log == log) {
+            return Ok((receiver, position));
         }
-        tokio::time::sleep(REPEAT_PAUSE).await;
+        if let Some(error) = receiver.try_recv().err().filter(|error| error.kind() != ErrorKind::TimedOut) {
+            return Err(error);
+        }
+        if position.is_some() || began.elapsed() >= PATIENCE {
+            let text = "the channel or the program that holds it has just changed; try again";
+            return Err(Error::new(ErrorKind::Busy, text));
+        }
+        tokio::time::sleep(PAUSE).await;
     }
-}
-
-/// The position of a receiver that was just opened in this log.
-pub(super) fn beginning(receiver: &mut Receiver, log: LogId) -> Result<Position, Error> {
-    receiver.position().filter(|position| position.log == log).ok_or_else(|| match receiver.try_recv() {
-        Err(error) if error.kind() != ErrorKind::TimedOut => error,
-        _ => Error::new(
-            ErrorKind::Busy,
-            "the channel or the program that holds it has just changed; try again",
-        ),
-    })
 }
 
 /// No code panics while it holds one of these locks.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_receiver_without_a_position_is_opened_again_for_five_seconds() {
+        let node = Node::builder().in_memory().start().await.unwrap();
+        node.create("a", Settings::default()).await.unwrap();
+        let log = node.info("a").await.unwrap().id;
+        for (seconds, expected) in [(4, Ok(log)), (6, Err(ErrorKind::Busy))] {
+            let found_at = Instant::now() + Duration::from_secs(seconds);
+            let builder = || node.receiver(if Instant::now() < found_at { "missing" } else { "a" });
+            let opened = open_in(log, builder).await;
+            assert_eq!(opened.map(|(_, position)| position.log).map_err(|error| error.kind()), expected);
+        }
+    }
 }

@@ -5,10 +5,10 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
 use netchan::gateway::{DiskRead, LogReader, Next};
-use netchan::{Epoch, Error, Filter, LogId, Offset, Position, Receiver, RecordBatch, Start};
+use netchan::{Epoch, Error, Filter, LogId, Offset, Position, Receiver, ReceiverBuilder, RecordBatch, Start};
 use tokio::task::coop::poll_proceed;
 
-use super::channel::{Channel, beginning};
+use super::channel::{Channel, open_in};
 
 /// Bytes that the node reads ahead for a receiver. They are wasted at the end of each response.
 const WINDOW: u64 = 512 << 10;
@@ -49,10 +49,12 @@ impl Source {
         let (position, state) = match reader {
             Some(reader) => (reader.position(), State::Log(reader)),
             None => {
-                let mut receiver = Box::pin(receiver(channel, start, filter.as_ref())).await?;
-                let position =
-                    if let Start::Resume(at) = start { at } else { beginning(&mut receiver, log)? };
-                (position, State::Receiver(receiver))
+                let builder = || receiver(channel, start, filter.as_ref());
+                let (receiver, position) = match start {
+                    Start::Resume(at) => (builder().open().await?, at),
+                    _ => Box::pin(open_in(log, builder)).await?,
+                };
+                (position, State::Receiver(Box::new(receiver)))
             }
         };
         Ok(Source { channel: Arc::clone(channel), filter, position, state: Some(state) })
@@ -105,22 +107,17 @@ impl Source {
                     reader.resume(scanned);
                     return Ok(State::Log(reader));
                 }
-                receiver(&channel, start, filter.as_ref()).await.map(State::Receiver)
+                receiver(&channel, start, filter.as_ref()).open().await.map(Box::new).map(State::Receiver)
             })));
         }
     }
 }
 
-async fn receiver(
-    channel: &Channel,
-    mut start: Start,
-    filter: Option<&Filter>,
-) -> Result<Box<Receiver>, Error> {
+fn receiver(channel: &Channel, mut start: Start, filter: Option<&Filter>) -> ReceiverBuilder {
     // Offset 0 is valid with any epoch, but a receiver would refuse the records of earlier ones.
     if let Start::Resume(Position { offset: Offset::ZERO, epoch, .. }) = &mut start {
         *epoch = Epoch(0);
     }
     let builder = channel.receiver(start).window(WINDOW);
-    let builder = if let Some(filter) = filter { builder.filter(filter.text()) } else { builder };
-    builder.open().await.map(Box::new)
+    if let Some(filter) = filter { builder.filter(filter.text()) } else { builder }
 }

@@ -7,6 +7,8 @@ mod direct;
 mod expiry;
 mod fixture;
 mod gaps;
+#[cfg(unix)]
+mod handover;
 mod limits;
 mod live;
 mod notes;
