@@ -256,7 +256,7 @@ impl Writer {
             let (source, may_retry) = (failure.source, failure.may_retry);
             WriteFailure { action: "creating the segment after", source, may_retry }
         })?;
-        self.must_roll = false;
+        (self.must_roll, self.must_sync_dir) = (false, false);
         // Readers and retention take all records of a closed segment for durable.
         log.env.upload(&segment, data_start).map_err(fatal("uploading the segment after"))?;
         let segment = Arc::new(segment);
