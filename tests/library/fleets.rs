@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{ErrorKind, Event, Node, Start};
+use netchan::{Before, ErrorCause, ErrorKind, Event, Node, Offset, Start};
 use tokio::sync::mpsc::unbounded_channel;
 
 const LONG: Duration = Duration::from_secs(120);
@@ -51,6 +51,63 @@ async fn a_push_keeps_codecs_outlasts_failed_and_deleted_channels_and_ends_with_
         tokio::time::timeout(LONG, pushing).await.unwrap().unwrap().unwrap_err().kind(),
         ErrorKind::Closed
     );
+}
+
+/// Passes one connection on to `hub`, and cuts it before the first note of a copy. Returns its address.
+fn link_that_drops_notes(hub: &Node) -> String {
+    use std::io::{Read, Write, copy};
+    use std::net::{Shutdown, TcpListener, TcpStream};
+
+    let (link, hub) = (TcpListener::bind("127.0.0.1:0").unwrap(), address(hub));
+    let address = link.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        let (near, far) = (link.accept().unwrap().0, TcpStream::connect(hub).unwrap());
+        drop(link);
+        std::thread::scope(|scope| {
+            scope.spawn(|| copy(&mut &far, &mut &near));
+            let mut buffer = [0; 4096];
+            while let Ok(len @ 1..) = (&near).read(&mut buffer)
+                && !buffer[..len].windows(5).any(|bytes| bytes == b"copy1")
+            {
+                (&far).write_all(&buffer[..len]).unwrap();
+            }
+            let _ = [&near, &far].map(|stream| stream.shutdown(Shutdown::Both));
+        });
+    });
+    address
+}
+
+// NC-HST-037
+#[tokio::test]
+async fn the_cursor_of_a_push_passes_a_gap_only_once_the_hub_knows_of_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (device, hub) = (start(&dir, "device", None).await, start(&dir, "hub", None).await);
+    let (report, mut reported) = unbounded_channel();
+    let push = |to: String| {
+        let report = report.clone();
+        let push = device.push("log", format!("{to}/one/")).cursor("hub").follow(false);
+        push.on_error(move |error| drop(report.send(error)))
+    };
+    let cursor = async || device.cursors("log").await.unwrap()[0].position.only().unwrap().offset;
+    send(&device, "log", "pushed").await;
+    push(address(&hub)).run().await.unwrap();
+    send(&device, "log", "deleted").await;
+    send(&device, "log", "late").await;
+    device.truncate("log", Before::Offset(Offset(2))).await.unwrap();
+
+    let cut = push(link_that_drops_notes(&hub)).give_up_after(Duration::from_millis(500));
+    assert_eq!(cut.run().await.unwrap_err().kind(), ErrorKind::Unreachable);
+    assert_eq!(cursor().await, Offset(1));
+    assert_eq!(push(address(&hub)).run().await.unwrap(), 1);
+    while let Ok(error) = reported.try_recv() {
+        assert_ne!(error.why(), Some(ErrorCause::RecordsLost), "{error}");
+    }
+
+    // No record follows this gap.
+    send(&device, "log", "deleted").await;
+    device.truncate("log", Before::Offset(Offset(4))).await.unwrap();
+    assert_eq!(push(address(&hub)).run().await.unwrap(), 0);
+    assert_eq!(cursor().await, Offset(4));
 }
 
 #[tokio::test]

@@ -179,7 +179,9 @@ impl Lane {
         }
         // Unlike a note, an append is answered.
         self.span = Some((AtomicBatch::default(), note));
-        self.end_span().await
+        self.end_span().await?;
+        self.trail.iter().for_each(|trail| trail.confirm());
+        Ok(())
     }
 
     /// Waits for the next batch. Nothing is held back while the source is quiet.
