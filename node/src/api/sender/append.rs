@@ -104,7 +104,8 @@ impl Sender {
     /// # Errors
     /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
     /// [`ErrorKind::Unsupported`] if the channel's node is older than appends; [`ErrorKind::Config`] for a note without a producer ID, or a
-    /// condition without records. Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored.
+    /// condition without records. Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored. Once the
+    /// channel's node has lost a record of this sender, each further append fails, and stores nothing.
     ///
     /// ```
     /// # async fn example(account: netchan_node::Sender) -> Result<(), netchan_node::Error> {

@@ -394,7 +394,7 @@ impl Sender {
     /// channel of this node it only waits.
     ///
     /// # Errors
-    /// Why records could not be acknowledged.
+    /// Why records could not be acknowledged. Like [`flush`](Self::flush), it fails if the channel's node has lost one.
     ///
     /// # Cancel safety
     /// The sender is closed even if the future is dropped after its first poll.

@@ -68,6 +68,9 @@ impl Sent {
     /// Ready when the record survives a power failure, whatever the channel's
     /// [`Durability`](netchan_proto::Durability).
     ///
+    /// # Errors
+    /// Like [`Sender::flush`](crate::Sender::flush), if the channel's node has lost this record or an earlier one of the same sender.
+    ///
     /// # Cancel safety
     /// Cancel safe.
     pub fn durable(&self) -> AckFuture {
@@ -77,11 +80,9 @@ impl Sent {
     fn reached(&self, mark: Watermark, level: AckLevel) -> AckFuture {
         match &self.0 {
             Place::Local { log, offset } => AckFuture::local(log, mark, offset.plus(1)),
-            Place::Remote { queue, sequence } => AckFuture::remote(publisher::Reached::new(
-                Arc::clone(queue),
-                Some(*sequence..=*sequence),
-                level,
-            )),
+            Place::Remote { queue, sequence } => {
+                AckFuture::remote(publisher::Reached::new(Arc::clone(queue), Some(*sequence), level))
+            }
         }
     }
 }

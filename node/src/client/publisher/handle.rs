@@ -1,7 +1,6 @@
 //! The half of a publisher that senders use.
 
 use std::future::{Future, poll_fn};
-use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -127,8 +126,7 @@ impl Publisher {
     /// # Cancel safety
     /// Cancel safe: it only waits.
     pub fn flush(&self) -> Reached {
-        let records = self.queue().last_sequence().map(|last| 0..=last);
-        Reached::new(Arc::clone(self.queue()), records, AckLevel::Durable)
+        Reached::new(Arc::clone(self.queue()), self.queue().last_sequence(), AckLevel::Durable)
     }
 
     /// Ready when the publisher has ended, or the node has lost some of its records.
@@ -140,7 +138,7 @@ impl Publisher {
     /// Accepts no more records. Ready when all records are acknowledged and the publisher has ended.
     ///
     /// # Errors
-    /// Why the publisher ended before that.
+    /// Why the publisher ended before that; [`ErrorKind::Poisoned`] if the node has lost a record, as for [`flush`](Self::flush).
     ///
     /// # Cancel safety
     /// Not cancel safe: the publisher closes even if the future is dropped.
@@ -177,19 +175,15 @@ impl Drop for StateWait {
 #[must_use = "it only waits when it is awaited"]
 pub struct Reached {
     queue: Arc<SendQueue>,
-    /// `None` if nothing was sent: ready at once.
-    records: Option<RangeInclusive<u64>>,
+    /// The sequence of the last record. `None` if nothing was sent: ready at once.
+    last: Option<u64>,
     level: AckLevel,
     ticket: Option<Ticket>,
 }
 
 impl Reached {
-    pub(crate) fn new(
-        queue: Arc<SendQueue>,
-        records: Option<RangeInclusive<u64>>,
-        level: AckLevel,
-    ) -> Reached {
-        Reached { queue, records, level, ticket: None }
+    pub(crate) fn new(queue: Arc<SendQueue>, last: Option<u64>, level: AckLevel) -> Reached {
+        Reached { queue, last, level, ticket: None }
     }
 }
 
@@ -197,9 +191,9 @@ impl Future for Reached {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Reached { queue, records, level, ticket } = &mut *self;
-        match records {
-            Some(records) => queue.poll_reached(records, *level, ticket, cx.waker()),
+        let Reached { queue, last, level, ticket } = &mut *self;
+        match *last {
+            Some(last) => queue.poll_reached(last, *level, ticket, cx.waker()),
             None => Poll::Ready(Ok(())),
         }
     }

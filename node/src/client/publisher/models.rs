@@ -54,7 +54,7 @@ fn a_sender_that_waits_for_room_and_the_driver_wake_each_other() {
         let sender = thread::spawn(move || {
             send(&sending);
             let last = send(&sending);
-            block_on(Reached::new(sending, Some(0..=last), AckLevel::Durable)).unwrap();
+            block_on(Reached::new(sending, Some(last), AckLevel::Durable)).unwrap();
         });
         drive(&queue, 2);
         sender.join().unwrap();

@@ -8,7 +8,7 @@ mod budget;
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
@@ -29,8 +29,6 @@ use crate::wake::lock;
 
 /// Ranges of acknowledged records whose offsets are remembered.
 const MAX_ACKED_RANGES: usize = 1024;
-/// Ranges of records that the node lost and that are remembered.
-const MAX_LOST_RANGES: usize = 64;
 
 /// What the node reports about a producer when publishing begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +96,8 @@ struct State {
     /// The first sequence that was never sent. Set when the publisher ends.
     unsent: u64,
     acked: VecDeque<AckedRange>,
-    lost: VecDeque<Range<u64>>,
+    /// From the first record that the node has lost to the last. Some between them may be in the log.
+    lost: Option<Range<u64>>,
     /// The number of records that were lost since the program last got an error for such a loss.
     lost_untold: u64,
     /// The last refusal for lack of space, and `written` at that time.
@@ -246,24 +245,17 @@ impl SendQueue {
         Ok(())
     }
 
-    /// Ready when the last of these records is acknowledged at `level`, or one of them never will be.
+    /// Ready when this record and all before it are acknowledged at `level`, or one of them never will be.
     pub(super) fn poll_reached(
         &self,
-        records: &RangeInclusive<u64>,
+        sequence: u64,
         level: AckLevel,
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<(), Error>> {
         let mut state = lock(&self.state);
-        let (first, sequence) = (*records.start(), *records.end());
-        let is_among = |lost: &&Range<u64>| lost.start <= sequence && first < lost.end;
-        if let Some(lost) = state.lost.iter().find(is_among).filter(|_| level == AckLevel::Durable) {
-            let text = format!(
-                "the node had written record {}, but lost it before it was durable",
-                lost.start.max(first)
-            );
-            state.lost_untold = 0;
-            return Poll::Ready(Err(Error::new(ErrorKind::Poisoned, text).of(&self.name)));
+        if level == AckLevel::Durable && state.lost.as_ref().is_some_and(|lost| lost.start <= sequence) {
+            state.check_loss(&self.name)?;
         }
         let reached = if level == AckLevel::Durable { state.durable } else { state.written };
         // A flush may wait for sequences that a conflict has freed.
@@ -348,10 +340,15 @@ impl SendQueue {
         Poll::Pending
     }
 
-    /// Ready when the publisher has ended. `Ok` if everything was acknowledged.
+    /// Ready when the publisher has ended. `Ok` if everything was acknowledged, and the node has lost none of it.
     pub(super) fn poll_ended(&self, ticket: &mut Option<Ticket>, waker: &Waker) -> Poll<Result<(), Error>> {
         let mut state = lock(&self.state);
-        match &state.tell_end() {
+        let ended = state.tell_end();
+        // Programs take these two for an orderly end.
+        if ended.as_ref().is_some_and(|error| matches!(error.kind(), ErrorKind::Closed | ErrorKind::Sealed)) {
+            state.check_loss(&self.name)?;
+        }
+        match &ended {
             Some(error) if error.kind() != ErrorKind::Closed => Poll::Ready(Err(error.clone())),
             Some(error) => Poll::Ready(if state.outbox.bytes() == 0 { Ok(()) } else { Err(error.clone()) }),
             None => {
@@ -559,16 +556,13 @@ impl SendQueue {
     /// The node had written these records, and has lost them.
     pub(super) fn mark_lost(&self, lost: Range<u64>) {
         let mut state = lock(&self.state);
+        let known = state.lost.take().unwrap_or(lost.start..lost.start);
         // Until the sender stores a further record, each connection finds the same loss.
-        state.lost_untold +=
-            lost.end.saturating_sub(state.lost.back().map_or(0, |last| last.end).max(lost.start));
-        if state.lost.len() == MAX_LOST_RANGES {
-            state.lost.pop_front();
-        }
+        state.lost_untold += lost.end.saturating_sub(known.end.max(lost.start));
+        state.lost = Some(known.start.min(lost.start)..known.end.max(lost.end));
         let mut woken = Vec::new();
-        state.waiting_durable.take_below(lost.end, &mut woken);
+        state.waiting_durable.take_all(&mut woken);
         state.waiting_state.take_all(&mut woken);
-        state.lost.push_back(lost);
         drop(state);
         wake(woken);
     }
@@ -642,8 +636,16 @@ impl State {
         self.ended.clone().inspect(|_| self.untold = None)
     }
 
+    /// Fails if the node has lost a record. The caller gives that error to the program.
+    fn check_loss(&mut self, name: &ChannelName) -> Result<(), Error> {
+        let Some(lost) = &self.lost else { return Ok(()) };
+        let text = format!("the node had written record {}, but lost it before it was durable", lost.start);
+        self.lost_untold = 0;
+        Err(Error::new(ErrorKind::Poisoned, text).of(name))
+    }
+
     fn failure(&mut self, name: &ChannelName) -> Option<Error> {
-        if self.lost.is_empty() {
+        if self.lost.is_none() {
             return self.tell_end();
         }
         self.lost_untold = 0;

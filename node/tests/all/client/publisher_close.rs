@@ -39,9 +39,34 @@ fn records_lost_by_the_node_are_reported() {
     now(sent[1].durable()).unwrap().unwrap();
     assert_eq!(kind(now(sent[2].durable())), ErrorKind::Poisoned);
     assert_eq!(kind(now(sent[7].durable())), ErrorKind::Poisoned);
-    now(after[0].durable()).unwrap().unwrap();
+    assert_eq!(kind(now(after[0].durable())), ErrorKind::Poisoned, "it stands for the earlier records too");
     assert_eq!(kind(now(sender.flush())), ErrorKind::Poisoned, "not everything is durable");
     assert_eq!(peer.published(), ["0", "1", "8"]);
+}
+
+/// NC-PUB-056
+#[test]
+fn after_a_loss_each_wait_for_durability_fails_and_so_does_close() {
+    let (mut core, _handle, sender) = publisher(options());
+    let (mut peer, mut wire) = (ScriptedNode::new(), Wire::new());
+    peer.durability = Durability::Os;
+    send(&sender, 0..2);
+    wire.run(&mut core, &mut peer);
+    peer.disconnect();
+    peer.lose_power();
+    let later = send(&sender, 2..3);
+    let (mut durable, (woken, waker)) = (Box::pin(later[0].durable()), WakeCount::new());
+    assert!(durable.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    wire.run(&mut core, &mut peer);
+
+    assert_eq!(woken.count(), 1);
+    assert_eq!(kind(now(durable)), ErrorKind::Poisoned);
+    assert_eq!(now(sender.append(["refused"])).unwrap().unwrap_err().kind(), ErrorKind::Poisoned);
+    let mut closing = Box::pin(sender.close());
+    assert!(poll(&mut closing).is_pending());
+    wire.run(&mut core, &mut peer);
+    assert_eq!(kind(now(closing)), ErrorKind::Poisoned);
+    assert_eq!(peer.published(), ["2"]);
 }
 
 /// NC-MIN-005

@@ -154,9 +154,7 @@ fn publish<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error
     for line in io::stdin().lines() {
         Rt::send(&sender, NewRecord::new(line.unwrap()))?;
     }
-    Rt::close(&sender)?;
-    // Only `flush` reports records that the server has acknowledged and then lost.
-    Rt::flush(&sender).or_else(|error| if error.kind() == ErrorKind::Poisoned { Err(error) } else { Ok(()) })
+    Rt::close(&sender)
 }
 
 fn append<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error> {

@@ -59,6 +59,7 @@ impl Entering<'_> {
     /// Waits for room, and for the first connection: the refusal of an older node then leaves the publisher unharmed.
     fn poll(&mut self, waker: &Waker) -> Poll<Result<Entered, Error>> {
         let mut state = lock(&self.queue.state);
+        state.check_loss(&self.queue.name)?;
         if let Some(error) = &state.refusal {
             return Poll::Ready(Err(error.clone()));
         }
@@ -109,16 +110,18 @@ impl SendQueue {
         let mut entering = Entering { queue: self, batch, if_next, note, opening: None, room: None };
         let Entered { sequences, decision } = poll_fn(|cx| entering.poll(cx.waker())).await?;
         drop(entering);
-        let records = sequences.clone().next_back().map(|last| sequences.start..=last);
+        let last = sequences.clone().next_back();
         match decision {
             Some(decision) => {
                 let next = poll_fn(|cx| decision.poll(cx.waker())).await;
                 let_others_run().await;
+                // A loss that came to light while it waited is one of earlier records.
+                lock(&self.state).check_loss(&self.name)?;
                 Ok(next?.or_else(|| self.offset_of(sequences.start)))
             }
-            None if records.is_none() => Ok(None),
+            None if last.is_none() => Ok(None),
             None => {
-                Reached::new(Arc::clone(self), records, AckLevel::Durable).await?;
+                Reached::new(Arc::clone(self), last, AckLevel::Durable).await?;
                 Ok(self.offset_of(sequences.start))
             }
         }
