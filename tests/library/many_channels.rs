@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
-use netchan::{ErrorKind, Node, Partitions, Permissions, Settings, Start, Timestamp};
+use netchan::{ErrorKind, Node, Note, Partitions, Permissions, ProducerId, Settings, Start, Timestamp};
 use tokio::time::sleep;
 
+const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
+
+async fn names(node: &Node) -> Vec<String> {
+    node.channels("").await.unwrap().iter().map(|log| log.name.to_string()).collect()
+}
 
 fn expiring() -> Settings {
     Settings::default().expire_idle(Some(HOUR))
@@ -34,6 +39,33 @@ async fn idle_channels_expire_under_a_pattern_of_many() {
     assert!(first.unwrap().unwrap().record.payload == "hello" && second.is_err());
     assert_eq!((node.channels("").await.unwrap().len(), all.positions().len()), (140, 140));
     assert_eq!(sender.send("late").await.unwrap_err().kind(), ErrorKind::Deleted);
+}
+
+// NC-DSK-154
+#[tokio::test(start_paused = true)]
+async fn a_connected_push_keeps_its_quiet_copy_and_other_idle_senders_keep_nothing() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    let brief = Settings::default().expire_idle(Some(MINUTE));
+    node.sender("log").open().await.unwrap().append(["x"]).await.unwrap();
+    let open = |name, id| node.sender(name).settings(brief.clone()).producer(ProducerId(id)).open();
+    let without_note = open("plain", [1; 16]).await.unwrap();
+    without_note.append(["x"]).await.unwrap();
+    let mut reserved = [1; 16];
+    reserved[..6].copy_from_slice(&ProducerId::RESERVED_PREFIX);
+    let of_http = open("http", reserved).await.unwrap();
+    of_http.append(["x"]).note(Note::new("note").unwrap()).await.unwrap();
+
+    // The first run stores the note, and the second only finds it.
+    let mut logs = Vec::new();
+    for _ in 0..2 {
+        let push = node.push("log", "copy/").settings(brief.clone()).on_error(|error| panic!("{error}"));
+        tokio::time::timeout(3 * MINUTE, push.run()).await.unwrap_err();
+        assert_eq!(names(&node).await, ["copy/log", "log"]);
+        logs.push(node.info("copy/log").await.unwrap().id);
+    }
+    assert_eq!(logs[0], logs[1]);
+    sleep(2 * MINUTE).await;
+    assert_eq!(names(&node).await, ["log"]);
 }
 
 // NC-ADM-047

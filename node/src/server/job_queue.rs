@@ -181,16 +181,16 @@ mod tests {
     #[test]
     fn a_job_that_is_dropped_or_panics_has_a_result() {
         let mut queue = queue();
-        queue.push(StreamId(1), || JobResult::Noted(Ok(())));
+        queue.push(StreamId(1), || JobResult::Noted(Ok(None)));
         queue.push(StreamId(3), || panic!("a test's panic"));
-        queue.push(StreamId(5), || JobResult::Noted(Ok(())));
+        queue.push(StreamId(5), || JobResult::Noted(Ok(None)));
         take_job(&mut queue).unwrap().run();
         let panicking = take_job(&mut queue).unwrap();
         std::panic::catch_unwind(AssertUnwindSafe(|| panicking.run())).unwrap_err();
         drop(take_job(&mut queue).unwrap());
         let completions: Vec<_> = std::iter::from_fn(|| queue.take_completion()).collect();
         assert_eq!(completions.iter().map(|completion| completion.stream.0).collect::<Vec<_>>(), [1, 3, 5]);
-        assert!(matches!(completions[0].result, JobResult::Noted(Ok(()))));
+        assert!(matches!(completions[0].result, JobResult::Noted(Ok(None))));
         assert!(matches!(completions[1].result, JobResult::NotDone));
         assert!(matches!(completions[2].result, JobResult::NotDone));
     }
@@ -199,7 +199,7 @@ mod tests {
     fn at_most_four_jobs_run_at_once() {
         let mut queue = queue();
         for stream in 0..20 {
-            queue.push(StreamId(stream), || JobResult::Noted(Ok(())));
+            queue.push(StreamId(stream), || JobResult::Noted(Ok(None)));
         }
         let mut running: Vec<_> = std::iter::from_fn(|| take_job(&mut queue)).collect();
         assert_eq!(running.len(), MAX_JOBS);
@@ -213,7 +213,7 @@ mod tests {
     fn jobs_of_an_ended_stream_are_dropped() {
         let mut queue = queue();
         for stream in [1, 3, 3, 5] {
-            queue.push(StreamId(stream), || JobResult::Noted(Ok(())));
+            queue.push(StreamId(stream), || JobResult::Noted(Ok(None)));
         }
         queue.forget(StreamId(3));
         while let Some(job) = take_job(&mut queue) {

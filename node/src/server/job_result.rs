@@ -23,8 +23,8 @@ pub(super) enum JobResult {
     Loaded { from: BytePosition, permit: Option<ReadPermit>, loaded: Result<Loaded, LoadError> },
     /// A publisher's log is open.
     Claimed(Result<Claimed, ErrorFrame>),
-    /// A producer's note is stored, or a checkpoint of its log's producers.
-    Noted(Result<(), ErrorFrame>),
+    /// A producer's note is stored, or a checkpoint of its log's producers. A stream's first note begins a use of the channel.
+    Noted(Result<Option<ChannelUse>, ErrorFrame>),
     /// A group of workers is open; `None` if the channel does not exist.
     Group(Result<Option<Arc<JobGroup>>, ErrorFrame>),
     /// A worker's answers are stored, and its next jobs read.
@@ -61,6 +61,8 @@ pub(super) struct Claimed {
     pub(super) claim: OwnedClaim,
     /// The producer has stored a note, and the log may have forgotten its records.
     pub(super) is_forgotten: bool,
+    /// Set if the producer has a note, and so [keeps the channel](super::publish_stream::disk::begin_use).
+    pub(super) in_use: Option<ChannelUse>,
     pub(super) opened: PublishOpened,
 }
 

@@ -19,10 +19,10 @@ use netchan_proto::conn::Window;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset};
-use netchan_store::{AppendError, Log, LogError, Watermark};
+use netchan_store::{AppendError, ChannelUse, Log, LogError, Watermark};
 
 use self::acks::{Acks, PendingAck};
-use self::disk::{claim, forgotten, save_producers, store_note};
+use self::disk::{begin_use, claim, forgotten, has_content, save_producers, store_note};
 use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult, OwnedClaim};
 use super::shared::{Shared, Step};
@@ -56,6 +56,8 @@ struct Appender {
     claim: OwnedClaim,
     /// The log may have records of this producer that it no longer knows.
     is_forgotten: bool,
+    /// Set once the producer has a note.
+    in_use: Option<ChannelUse>,
     queue: VecDeque<Item>,
     /// Notes that are queued, or being stored or withdrawn.
     notes: usize,
@@ -117,13 +119,13 @@ impl PublishStream {
     /// The job is done that opens the log.
     pub(super) fn on_claimed(&mut self, claimed: Result<Claimed, ErrorFrame>, shared: &mut Shared) -> Step {
         match claimed {
-            Ok(Claimed { log, claim, is_forgotten, opened }) => {
+            Ok(Claimed { log, claim, is_forgotten, in_use, opened }) => {
                 shared.connection.publish_opened(self.id, &opened);
                 let progress = self.listed.progress();
                 progress.start(&log, Offset::NONE);
                 progress.credit.set(opened.credit);
                 let appender = Appender::new(log, claim, opened.credit, shared.now);
-                self.appender = Some(Appender { is_forgotten, ..appender });
+                self.appender = Some(Appender { is_forgotten, in_use, ..appender });
                 self.ready.set();
                 Step::Moved
             }
@@ -172,11 +174,17 @@ impl PublishStream {
     }
 
     /// The job is done that stores a note, or saves the producers.
-    pub(super) fn on_noted(&mut self, noted: Result<(), ErrorFrame>, shared: &mut Shared) -> Step {
-        if let Err(error) = noted {
-            return self.fail(error, shared);
-        }
+    pub(super) fn on_noted(
+        &mut self,
+        noted: Result<Option<ChannelUse>, ErrorFrame>,
+        shared: &mut Shared,
+    ) -> Step {
+        let in_use = match noted {
+            Ok(in_use) => in_use,
+            Err(error) => return self.fail(error, shared),
+        };
         if let Some(appender) = &mut self.appender {
+            appender.in_use = appender.in_use.take().or(in_use);
             appender.notes -= usize::from(appender.is_noting);
             (appender.is_noting, appender.is_saving) = (false, false);
             self.ready.set();
@@ -283,6 +291,7 @@ impl Appender {
             log,
             claim,
             is_forgotten: false,
+            in_use: None,
             queue: VecDeque::new(),
             notes: 0,
             postponed: None,
@@ -467,15 +476,19 @@ impl Appender {
     fn store_note(&mut self, sequences: Range<u64>, note: Option<Note>, id: StreamId, shared: &mut Shared) {
         self.is_noting = true;
         let (node, log, claim) = (shared.node.clone(), self.log.clone(), *self.claim);
+        let is_first = self.in_use.is_none() && note.as_ref().is_some_and(has_content);
         shared.jobs.push(id, move || {
-            JobResult::Noted(store_note(&node, &log, &claim, sequences, note).map_err(error_frame))
+            let stored = store_note(&node, &log, &claim, sequences, note).map_err(error_frame);
+            JobResult::Noted(stored.map(|()| is_first.then(|| begin_use(&node, &log, claim.producer))?))
         });
     }
 
     fn save_producers(&mut self, id: StreamId, shared: &mut Shared) {
         self.is_saving = true;
         let (node, log) = (shared.node.clone(), self.log.clone());
-        shared.jobs.push(id, move || JobResult::Noted(save_producers(&node, &log).map_err(error_frame)));
+        shared.jobs.push(id, move || {
+            JobResult::Noted(save_producers(&node, &log).map(|()| None).map_err(error_frame))
+        });
     }
 
     /// Checks the first sequence of a batch or an append.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
-use netchan_store::{AppendError, Claim, Log, LogError, StateLog};
+use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
 
 use crate::core::channels::{check_compression, merge};
 use crate::core::node::{NodeCore, agree};
@@ -24,7 +24,7 @@ pub(in crate::server) fn claim(
         let text = format!("there is no channel {}, and the publisher does not create it", open.name);
         ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
     };
-    let is_reserved = open.producer.0.starts_with(&ProducerId::RESERVED_PREFIX);
+    let is_reserved = is_reserved(open.producer);
     if is_reserved {
         rights.refusal(Permissions::ALL, Some(&open.name)).map_or(Ok(()), Err)?;
     }
@@ -74,6 +74,8 @@ pub(in crate::server) fn claim(
     if is_forgotten && store.state().has_pending_note(&log, &claim) {
         return Err(forgotten("its last note is not known either"));
     }
+    let in_use =
+        note.as_ref().filter(|note| has_content(note)).and_then(|_| begin_use(node, &log, open.producer));
     let opened = PublishOpened {
         log: log.id(),
         epoch: log.epoch(),
@@ -85,7 +87,23 @@ pub(in crate::server) fn claim(
         known: Some(KnownProducers { from: claim.known_from, end: claim.end }),
     };
     // A reserved producer knows its place from its note, and not from its sequences.
-    Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, opened })
+    Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, in_use, opened })
+}
+
+fn is_reserved(producer: ProducerId) -> bool {
+    producer.0.starts_with(&ProducerId::RESERVED_PREFIX)
+}
+
+/// Returns false for the empty note that each named producer stores, only so that the log remembers it.
+pub(in crate::server) fn has_content(note: &Note) -> bool {
+    !note.bytes().is_empty()
+}
+
+/// Keeps the channel of a producer with a note from expiring as idle. The note would go with the channel, and the producer would send
+/// everything again that its source still has. Blocks.
+pub(in crate::server) fn begin_use(node: &NodeCore, log: &Log, producer: ProducerId) -> Option<ChannelUse> {
+    // The HTTP service keeps its producers open between requests, also after one that only looks.
+    node.store().filter(|_| !is_reserved(producer))?.begin_use(log.name())
 }
 
 /// Stores or withdraws a [note](StateLog::put_note), after the records before it are durable. Blocks.
