@@ -1,6 +1,6 @@
 //! The node that waits to take a data directory over from the program that holds it.
 //!
-//! It locks the file `standby` there, which has its settings for new channels, a line for each: number and value. While the file is locked,
+//! It locks the file `standby` there, which has its settings for new channels, in general and for patterns (NC-DSK-115, NC-DSK-155). While the file is locked,
 //! the holder applies those settings, and other programs leave the directory to that node. The file means nothing without its lock.
 
 use std::fs::{self, File, TryLockError};
@@ -8,12 +8,13 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use netchan_proto::Pattern;
 use netchan_proto::settings::{Setting, Settings};
 
 /// The name of the file in the data directory.
 const FILE_NAME: &str = "standby";
-/// Bytes of the file that are read: more than all settings take.
-const MAX_FILE: u64 = 8 << 10;
+/// Bytes of the file that are read: more than all settings of all the patterns that a node may have.
+const MAX_FILE: u64 = 1 << 20;
 /// How often a program looks whether the standby has taken the directory, and the pause between two looks.
 const LOOKS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(10);
@@ -40,6 +41,18 @@ impl Standby {
     /// # Errors
     /// The file cannot be written. [`Unsupported`](io::ErrorKind::Unsupported) on Windows, where nobody could read the locked file.
     pub fn claim(&self, defaults: &Settings) -> io::Result<Option<StandbyLock>> {
+        self.claim_with(defaults, &[])
+    }
+
+    /// Like [`claim`](Self::claim), with further settings for the channels that match a pattern.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn claim_with(
+        &self,
+        defaults: &Settings,
+        by_pattern: &[(Pattern, Settings)],
+    ) -> io::Result<Option<StandbyLock>> {
         let Some(path) = self.0.as_ref().filter(|_| !self.is_waiting()) else { return Ok(None) };
         if cfg!(windows) {
             let what = "processes cannot share a data directory on Windows; give each its own";
@@ -48,8 +61,11 @@ impl Standby {
         // It gets its name only when it is complete and locked.
         let new = path.with_extension(format!("new{}", std::process::id()));
         let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&new)?;
-        let lines: String =
-            defaults.iter().map(|(setting, value)| format!("{} {value}\n", setting.number())).collect();
+        let of_pattern = |(pattern, settings): &(Pattern, Settings)| {
+            format!("for {pattern} {}\n", numbers(settings).join(" "))
+        };
+        let general = numbers(defaults).into_iter().map(|line| line + "\n");
+        let lines: String = general.chain(by_pattern.iter().map(of_pattern)).collect();
         let claimed =
             file.lock().and_then(|()| file.write_all(lines.as_bytes())).and_then(|()| fs::rename(&new, path));
         claimed.inspect_err(|_| drop(fs::remove_file(&new)))?;
@@ -70,24 +86,49 @@ impl Standby {
     /// The settings that the standby gives to new channels. Those that this version does not know are left out.
     #[must_use]
     pub fn defaults(&self) -> Settings {
-        let (mut settings, mut text) = (Settings::default(), String::new());
+        self.all_defaults().0
+    }
+
+    /// Returns the [defaults](Self::defaults), and those for patterns in their order.
+    #[must_use]
+    pub fn all_defaults(&self) -> (Settings, Vec<(Pattern, Settings)>) {
+        let (mut general, mut by_pattern, mut text) = (Settings::default(), Vec::new(), String::new());
         if let Some(Err(error)) = self.open().map(|file| file.take(MAX_FILE).read_to_string(&mut text)) {
             tracing::warn!(%error, "the settings of the node that waits for the data directory cannot be read");
         }
-        let parse = |line: &str| {
-            let (number, value) = line.split_once(' ')?;
-            Some((Setting::from_number(number.parse().ok()?)?, value.parse().ok()?))
-        };
-        for (setting, value) in text.lines().filter_map(parse) {
-            let _ = settings.set(setting, value);
+        for line in text.lines() {
+            match &line.split(' ').collect::<Vec<_>>()[..] {
+                ["for", pattern, words @ ..] => {
+                    let mut settings = Settings::default();
+                    add(&mut settings, words);
+                    by_pattern.extend(Pattern::new(pattern).ok().map(|pattern| (pattern, settings)));
+                }
+                words @ [_, _] => add(&mut general, words),
+                _ => {}
+            }
         }
-        settings
+        (general, by_pattern)
     }
 
     /// The file, if it is locked.
     fn open(&self) -> Option<File> {
         let file = File::open(self.0.as_ref()?).ok()?;
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)).then_some(file)
+    }
+}
+
+/// The number and the value of each setting.
+fn numbers(settings: &Settings) -> Vec<String> {
+    settings.iter().map(|(setting, value)| format!("{} {value}", setting.number())).collect()
+}
+
+/// Adds the valid ones of the settings that [`numbers`] has written.
+fn add(settings: &mut Settings, words: &[&str]) {
+    let parse = |[number, value]: &[&str; 2]| {
+        Some((Setting::from_number(number.parse().ok()?)?, value.parse().ok()?))
+    };
+    for (setting, value) in words.as_chunks().0.iter().filter_map(parse) {
+        let _ = settings.set(setting, value);
     }
 }
 

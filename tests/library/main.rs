@@ -4,6 +4,7 @@
 
 mod borrowed;
 mod debug_output;
+mod defaults;
 mod error_facts;
 mod failures;
 mod fleets;

@@ -12,6 +12,7 @@ use netchan_store::{LogOptions, StoreOptions};
 use crate::api::Node;
 use crate::api::time_limit::RunInTime;
 use crate::core::config::Limits;
+use crate::core::defaults;
 use crate::core::tokens::Tokens;
 use crate::driver::node_runtime::Settings;
 use crate::driver::{Keepalive, NodeRuntime, Runtime, TlsMode};
@@ -46,6 +47,7 @@ use crate::target::Remote;
 pub struct NodeBuilder<Rt> {
     settings: Settings,
     tokens: Tokens,
+    defaults: Vec<(String, netchan_proto::Settings)>,
     seeds: Vec<Result<Remote, Error>>,
     advertised: Option<Result<Remote, Error>>,
     adapter: PhantomData<fn() -> Rt>,
@@ -63,6 +65,7 @@ impl<Rt> Default for NodeBuilder<Rt> {
         NodeBuilder {
             settings: Settings::default(),
             tokens: Tokens::new(),
+            defaults: Vec::new(),
             seeds: Vec::new(),
             advertised: None,
             adapter: PhantomData,
@@ -115,7 +118,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
 
     /// Whether a [shared](Self::shared) node is the successor of the program that holds the data directory, once it has called
     /// [`Node::hold`]. Other programs then leave the directory to it, and it returns it to nobody. Until then the holder gives new channels the
-    /// [settings](Self::created) of this node, and if this node has a token, closes a port that it has only because it was free.
+    /// [settings](Self::created) and [defaults](Self::defaults) of this node, and if this node has a token, closes a port that it has only because it was free.
     pub fn standby(mut self, standby: bool) -> NodeBuilder<Rt> {
         self.settings.standby = standby;
         self
@@ -365,6 +368,36 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Settings of the new channels whose names match a [`Pattern`](netchan_proto::Pattern), as far as their creators do not choose their own.
+    /// They override [`created`](Self::created), and those of earlier calls whose patterns match too. Existing channels do not change.
+    ///
+    /// An [idle time](netchan_proto::Settings::expire_idle) needs no right of the creator. It is not given to a channel with partitions, to one that its
+    /// creator gives a date, or to `netchan.retired`.
+    ///
+    /// [`start`](Self::start) refuses a date, a number of partitions, and more than 256 calls with [`ErrorKind::Config`].
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use netchan::{Node, Settings};
+    /// use std::time::Duration;
+    ///
+    /// let month = Some(Duration::from_secs(30 * 86_400));
+    /// let builder = Node::builder().in_memory().defaults("chat/**", Settings::default().expire_idle(month));
+    /// let node = builder.start().await?;
+    ///
+    /// node.sender("chat/7").open().await?;
+    /// assert_eq!(node.settings("chat/7").await?.settings.expires_idle(), month);
+    /// # Ok(()) }
+    /// ```
+    pub fn defaults(
+        mut self,
+        pattern: impl AsRef<str>,
+        settings: netchan_proto::Settings,
+    ) -> NodeBuilder<Rt> {
+        self.defaults.push((pattern.as_ref().to_owned(), settings));
+        self
+    }
+
     /// Opens the data directory and starts to listen. With a [bucket](Self::bucket), returns once the node is its owner or follower.
     ///
     /// # Errors
@@ -381,6 +414,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             let mut settings = self.settings;
             // Otherwise those who create channels here would get the error.
             netchan_store::check_limits(&settings.node.created)?;
+            settings.defaults = defaults::check(self.defaults, &settings.node.created)?;
             settings.node.limits.check()?;
             settings.tokens = self.tokens.check()?;
             settings.joining.seeds = self.seeds.into_iter().collect::<Result<_, _>>()?;

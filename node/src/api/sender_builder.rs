@@ -24,8 +24,8 @@ use crate::target::Target;
 
 /// Settings of a sender. Made by [`Node::sender`](crate::Node::sender).
 ///
-/// Durability, interval, retention, compression and segment size apply if the sender creates the channel, on
-/// this node or on another one; an existing channel keeps its own. The node that has the channel chooses what is
+/// Durability, interval, retention, expiry, compression and segment size apply if the sender creates the channel,
+/// on this node or on another one; an existing channel keeps its own. The node that has the channel chooses what is
 /// not set here. A node of an older version ignores everything but the durability.
 ///
 /// # Examples
@@ -102,6 +102,15 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     /// When old records are deleted. Default: never, or what the node's settings say.
     pub fn retention(self, retention: Retention) -> SenderBuilder<Rt> {
         self.set(|settings| settings.retention(retention))
+    }
+
+    /// Has the node delete the whole channel after this time without use, as [`Settings::expire_idle`] does. The other settings stay
+    /// as they are. Default: never, or what the node's [defaults](crate::NodeBuilder::defaults) say.
+    ///
+    /// The time must be a second at least, the channel must have no partitions, and a token needs the right `delete`. An idle sender
+    /// keeps its channel only if it has stored a [note](crate::Sender::note).
+    pub fn expire_idle(self, time: Duration) -> SenderBuilder<Rt> {
+        self.set(|settings| settings.expire_idle(Some(time)))
     }
 
     /// Whether the channel can never be sealed. Default: no.
@@ -268,11 +277,14 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             let (content, settings) = (self.content.clone(), self.settings.clone());
             let log = Rt::spawn_blocking(move || {
                 let log = match self.create {
-                    true => node.open_expiring(
-                        &name,
-                        &LogOptions { partitions: options.partitions, ..settings.apply_to(&node.defaults()) },
-                        &settings,
-                    ),
+                    true => {
+                        let (own, settings) = node.new_settings(&name, &settings);
+                        node.open_expiring(
+                            &name,
+                            &LogOptions { partitions: options.partitions, ..own },
+                            &settings,
+                        )
+                    }
                     false => node.existing_log(&name),
                 }?;
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {

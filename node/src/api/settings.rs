@@ -44,6 +44,8 @@ macro_rules! sender_settings {
 
 impl<Rt: Runtime, T: 'static> TypedBuilder<SenderBuilder<Rt>, T> {
     sender_settings!();
+    // A channel with partitions cannot expire.
+    settings! { SenderBuilder: expire_idle(time: Duration); }
 }
 
 impl<Rt: Runtime> PartitionedBuilder<Rt> {

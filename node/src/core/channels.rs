@@ -10,9 +10,15 @@ use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
 
 /// With less, a channel could expire before its first record. A 0 may also be meant as "never".
-const MIN_IDLE: Duration = Duration::from_secs(1);
+pub(super) const MIN_IDLE: Duration = Duration::from_secs(1);
 
 impl NodeCore {
+    /// Returns the options of a new channel whose creator has `chosen` these settings, and the settings with its expiry. Blocks.
+    pub(crate) fn new_settings(&self, name: &ChannelName, chosen: &Settings) -> (LogOptions, Settings) {
+        let settings = self.defaults().complete(name, chosen);
+        (merge(&settings, self.created_options()), settings)
+    }
+
     /// Creates a channel with the given settings, and the node's defaults for the others. Succeeds also if the channel exists
     /// with the same settings. Of a channel with partitions, describes the first. Blocks.
     ///
@@ -20,7 +26,7 @@ impl NodeCore {
     /// [`ErrorKind::Exists`] if it exists with other settings; [`ErrorKind::Unsupported`] for a compression that this build
     /// lacks; and errors of the disk.
     pub fn create(&self, change: &SettingsChange) -> Result<Description, Error> {
-        let options = merge(&change.settings, &self.defaults());
+        let (options, with_defaults) = self.new_settings(&change.name, &change.settings);
         check_compression(&options).map_err(|error| error.of(&change.name))?;
         let count = options.partitions.filter(|_| change.name.partition().is_none());
         let log = match count.and_then(|count| Partitions::new(count.get()).ok()) {
@@ -28,7 +34,7 @@ impl NodeCore {
                 self.check_expiry(&change.name, &change.settings, true)?;
                 self.create_partitions(&change.name, count, &options)?
             }
-            None => self.open_expiring(&change.name, &options, &change.settings)?,
+            None => self.open_expiring(&change.name, &options, &with_defaults)?,
         };
         let actual = settings(&log)?;
         let expiry = self.expiry(&log);
@@ -148,8 +154,8 @@ impl NodeCore {
         if !expiry.is_empty() {
             actual = actual.expire_idle(expiry.expires_idle()).expire_at(expiry.expires_at());
         }
-        let chosen =
-            Settings::from(&merge(&Settings::default(), &self.defaults())).expire_idle(None).expire_at(None);
+        let (options, default) = self.new_settings(log.name(), &Settings::default());
+        let chosen = Settings::from(&options).expire_idle(default.expires_idle()).expire_at(None);
         let defaults = actual.iter().filter(|(setting, value)| chosen.get(*setting) == Some(*value));
         Description {
             name: log.name().clone(),

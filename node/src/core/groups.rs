@@ -17,7 +17,7 @@ use netchan_proto::groups::{Answer, Assigned, Dead, Group, GroupCounts, UNSTORED
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{Instant, Offset, Record, RecordRef, Timestamp};
-use netchan_store::{AppendError, ChannelUse, CursorError, Cursors, GroupState, Log};
+use netchan_store::{AppendError, ChannelUse, CursorError, Cursors, GroupState, Log, Store};
 
 pub(crate) use self::call_memory::{CallMemory, CallMemoryShare};
 use self::callers::{Callers, GONE};
@@ -47,7 +47,7 @@ pub(crate) struct JobGroup {
     generation: u64,
     records: JobRecords,
     /// The log of the results, once there was one.
-    results: Mutex<Option<Log>>,
+    results: Mutex<Option<(Log, Option<ChannelUse>)>>,
     state: Mutex<State>,
 }
 
@@ -100,14 +100,22 @@ impl JobGroup {
 
     /// The log of the results, opened by `open` if it is not open. May block.
     ///
+    /// The group uses that channel from then on. If it expired in a pause between two jobs, the next result would fail.
+    ///
     /// # Errors
     /// Those of `open`.
-    pub(crate) fn results<E>(&self, open: impl FnOnce() -> Result<Log, E>) -> Result<Log, E> {
+    pub(crate) fn results<E>(
+        &self,
+        store: Option<&Store>,
+        open: impl FnOnce() -> Result<Log, E>,
+    ) -> Result<Log, E> {
         let mut results = lock(&self.results);
-        if let Some(log) = results.as_ref().filter(|log| log.poisoned().is_none()) {
+        if let Some((log, _)) = results.as_ref().filter(|(log, _)| log.poisoned().is_none()) {
             return Ok(log.clone());
         }
-        Ok(results.insert(open()?).clone())
+        let log = open()?;
+        *results = Some((log.clone(), store.and_then(|store| store.begin_use(log.name()))));
+        Ok(log)
     }
 
     /// The log of the results has failed, or was deleted: open it again next time.

@@ -6,6 +6,7 @@ pub(crate) mod budget;
 pub(crate) mod channels;
 pub(crate) mod cluster;
 pub mod config;
+pub(crate) mod defaults;
 pub(crate) mod groups;
 pub(crate) mod held;
 pub(crate) mod job_records;

@@ -23,6 +23,7 @@ use netchan_store::{Log, LogError, LogOptions, Standby, Store, StoreError};
 use crate::core::budget::Budget;
 use crate::core::cluster::Cluster;
 use crate::core::config::NodeConfig;
+use crate::core::defaults::Defaults;
 use crate::core::groups::Groups;
 use crate::core::random::Random;
 use crate::core::receivers::ReceiverRegistry;
@@ -65,7 +66,7 @@ struct Inner {
     peer_timeout: Duration,
     /// The silence that its clients ask for between two PINGs.
     heartbeat: Option<Duration>,
-    standby: Standby,
+    defaults: Defaults,
     replica: OnceLock<(BucketMode, Arc<Replica>)>,
 }
 
@@ -114,7 +115,7 @@ impl NodeCore {
             Arc::default(),
             PING_INTERVAL + PEER_TIMEOUT,
             None,
-            Standby::default(),
+            Defaults::default(),
         )
     }
 
@@ -125,7 +126,7 @@ impl NodeCore {
         spare_port: Arc<SparePort>,
         peer_timeout: Duration,
         heartbeat: Option<Duration>,
-        standby: Standby,
+        defaults: Defaults,
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
         Ok(NodeCore(Arc::new(Inner {
@@ -146,7 +147,7 @@ impl NodeCore {
             tokens,
             peer_timeout,
             heartbeat,
-            standby,
+            defaults,
             replica: OnceLock::new(),
             config,
         })))
@@ -278,14 +279,14 @@ impl NodeCore {
         &self.0.config.created
     }
 
-    /// The settings that a new channel gets unless others are chosen: those of a standby, or else this node's. Blocks.
-    pub(crate) fn defaults(&self) -> LogOptions {
-        self.0.standby.defaults().apply_to(self.created_options())
+    /// The settings that override [`created_options`](Self::created_options).
+    pub(crate) fn defaults(&self) -> &Defaults {
+        &self.0.defaults
     }
 
     /// The node that waits for this node's data directory.
     pub(crate) fn standby(&self) -> &Standby {
-        &self.0.standby
+        &self.0.defaults.standby
     }
 
     pub(crate) fn heartbeat(&self) -> Option<Duration> {

@@ -20,13 +20,14 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
-use netchan_proto::{Compression, Instant, Side};
+use netchan_proto::{Compression, Instant, Pattern, Side};
 use netchan_store::bucket::BucketOptions;
 use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
 
 use self::shutdown::{Shutdown, Stage};
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
+use crate::core::defaults::Defaults;
 use crate::core::loan::Loan;
 use crate::core::node::NodeCore;
 use crate::core::spare_port::SparePort;
@@ -76,9 +77,15 @@ pub(crate) struct Settings {
     pub(crate) tokens: AcceptedTokens,
     /// Limits. The store is added when this program holds the data directory.
     pub(crate) node: NodeConfig,
+    /// The settings of new channels by pattern.
+    pub(crate) defaults: Arc<[(Pattern, netchan_proto::Settings)]>,
 }
 
 impl Settings {
+    fn all_defaults(&self) -> Defaults {
+        Defaults { by_pattern: Arc::clone(&self.defaults), standby: Standby::of(self.data_dir.as_deref()) }
+    }
+
     fn apply_to(&self, store: &Store) {
         if let Some(limit) = self.max_cursors {
             store.cursors().set_limit(limit);
@@ -208,7 +215,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Arc::clone(&spare_port),
                 settings.keepalive.total(),
                 settings.heartbeat,
-                Standby::of(settings.data_dir.as_deref()),
+                settings.all_defaults(),
             )?),
             tokens,
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
@@ -340,7 +347,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Arc::clone(&self.spare_port),
             self.settings.keepalive.total(),
             self.settings.heartbeat,
-            Standby::of(self.settings.data_dir.as_deref()),
+            self.settings.all_defaults(),
         )
     }
 

@@ -1,11 +1,11 @@
 //! The channels `NAME.results` and `NAME.dead`, with what has become of the jobs of the channel NAME.
 
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Timestamp};
+use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Settings, Timestamp};
 use netchan_store::{AppendError, Log, LogOptions, Retention};
 
 use super::error_frame::error_frame;
-use crate::core::channels::settings;
+use crate::core::channels::{merge, settings};
 use crate::core::groups::JobGroup;
 use crate::core::node::NodeCore;
 use crate::error::Error;
@@ -66,10 +66,15 @@ pub(super) fn name_beside(log: &Log, kind: &str) -> Result<ChannelName, Error> {
 }
 
 /// The channel of this kind, created with the settings of that with the jobs if it does not exist. Dead jobs are all kept.
+///
+/// Of the node's defaults for its name it gets the ceiling and the expiry. It gets the others only from patterns that do not match the
+/// jobs too, since a limit that is meant for jobs must not delete dead ones.
 pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, ErrorFrame> {
     let open = || -> Result<Log, Error> {
         let options = settings(log)?.options;
-        let ceiling = node.defaults().retention.ceiling;
+        let name = name_beside(log, kind)?;
+        let (defaults, expiry) = node.new_settings(&name, &Settings::default());
+        let ceiling = defaults.retention.ceiling;
         let retention = match options.retention {
             _ if kind == DEAD => Retention { ceiling, ..Retention::default() },
             // The ceiling of a queue limits its backlog. Results would fill it for good, so they have one only if the node sets one.
@@ -81,7 +86,8 @@ pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, Erro
             jobs => jobs,
         };
         let options = LogOptions { partitions: None, retention, ..options };
-        let beside = node.open_log(&name_beside(log, kind)?, &options)?;
+        let options = merge(&node.defaults().only_for(&name, &log.name().base()), &options);
+        let beside = node.open_expiring(&name, &options, &expiry)?;
         if let Some(content) = log.content() {
             // Results are encoded like the jobs; what is not, a receiver finds out.
             beside.set_content(content)?;

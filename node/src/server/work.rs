@@ -75,7 +75,10 @@ impl WorkOrder {
         worked.is_finished = group.is_finished();
         if worked.is_finished && are_all_finished(node, group.log()) {
             // There will be no more results.
-            group.results(|| beside(node, group.log(), RESULTS))?.seal().map_err(error_frame)?;
+            group
+                .results(node.store(), || beside(node, group.log(), RESULTS))?
+                .seal()
+                .map_err(error_frame)?;
         }
         Ok(worked)
     }
@@ -89,7 +92,7 @@ impl WorkOrder {
         if self.results.is_empty() {
             return Ok(());
         }
-        let results = group.results(|| beside(node, group.log(), RESULTS))?;
+        let results = group.results(node.store(), || beside(node, group.log(), RESULTS))?;
         for StoredResult { result, .. } in &self.results {
             let record = with_labels(result, &labels(group, result.offset));
             append(&results, &record.as_record()).map_err(|error| match error.code {

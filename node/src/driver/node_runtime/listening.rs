@@ -74,7 +74,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
             let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
             // On a full disk it serves all the same, and tries again with the next call.
-            let claimed = node.standby().claim(&own.map(Settings::from).unwrap_or_default());
+            let claimed = node
+                .standby()
+                .claim_with(&own.map(Settings::from).unwrap_or_default(), &runtime.settings.defaults);
             *standing_by = claimed
                 .inspect_err(|error| tracing::debug!(%error, "cannot become the standby"))
                 .ok()

@@ -7,7 +7,7 @@ use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, Publish
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
 
-use crate::core::channels::{check_compression, merge};
+use crate::core::channels::check_compression;
 use crate::core::node::{NodeCore, agree};
 use crate::error::Error;
 use crate::server::error_frame::error_frame;
@@ -30,7 +30,7 @@ pub(in crate::server) fn claim(
     }
     let store = node.store().ok_or_else(no_channel)?;
     let cannot_create = rights.refusal(Permissions::CREATE, Some(&open.name));
-    let mut options = merge(&open.settings, &node.defaults());
+    let (mut options, settings) = node.new_settings(&open.name, &open.settings);
     options.durability = open.durability.unwrap_or(options.durability);
     options.partitions = open.partitions.and_then(|count| NonZeroU16::new(count.get()));
     let log = match store.open_existing(&open.name).map_err(error_frame)? {
@@ -51,8 +51,11 @@ pub(in crate::server) fn claim(
             cannot_create.map_or(Ok(()), Err)?;
             check_compression(&options).map_err(|error| error.of(&open.name))?;
             if open.settings.expires() {
+                // An expiry that the node chooses needs no right.
                 rights.refusal(Permissions::DELETE, Some(&open.name)).map_or(Ok(()), Err)?;
-                node.open_expiring(&open.name, &options, &open.settings)?
+            }
+            if settings.expires() {
+                node.open_expiring(&open.name, &options, &settings)?
             } else {
                 store.create_or_open(&open.name, &options).map_err(error_frame)?
             }
