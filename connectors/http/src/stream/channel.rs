@@ -44,6 +44,7 @@ pub(super) struct Channel {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) log: LogId,
+    /// Its expiry is that of the PUT. [`Channel::expiry`] returns the present one.
     pub(super) config: Config,
     /// It has neither a stored configuration nor records, so a PUT may still set it up.
     pub(super) is_blank: bool,
@@ -206,8 +207,8 @@ impl Channel {
         let is_json = described.content.as_ref().is_some_and(|content| content.as_str() == "json");
         let media_type = if is_json { MediaType(JSON.to_owned()) } else { MediaType::bytes() };
         let is_blank = stored.is_none() && info.next == Offset::ZERO && !info.sealed;
-        let mut config = stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false });
-        config.expiry = self.apply_expiry(config.expiry, &described.settings).await?;
+        let config = stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false });
+        self.apply_expiry(config.expiry, &described.settings).await?;
         Ok(State {
             log: info.id,
             config,
@@ -221,15 +222,15 @@ impl Channel {
         })
     }
 
-    /// Gives the expiry in the note to a channel that never had one, and returns the one that holds.
-    async fn apply_expiry(&self, noted: Expiry, actual: &Settings) -> Result<Expiry, Error> {
-        let Some(wanted) = noted.settings().filter(|_| self.name.partition().is_none()) else {
-            return Ok(Expiry::of(actual));
-        };
-        if actual.iter().any(|(setting, _)| setting.is_expiry()) {
-            // The settings cut an idle time of centuries short.
-            return Ok(if Expiry::of(actual) == Expiry::of(&wanted) { noted } else { Expiry::of(actual) });
-        }
+    /// Returns the expiry that holds now. It is not cached, since a native program can change it at any time.
+    pub(super) async fn expiry(&self, state: &State) -> Result<Expiry, Error> {
+        Ok(state.config.expiry.present(&self.node.settings(&self.target).await?.settings))
+    }
+
+    /// Gives the expiry in the note to a channel that never had one.
+    async fn apply_expiry(&self, noted: Expiry, actual: &Settings) -> Result<(), Error> {
+        let applies = self.name.partition().is_none() && !notes::has_expiry(actual);
+        let Some(wanted) = noted.settings().filter(|_| applies) else { return Ok(()) };
         if wanted.expires_at().is_some_and(|date| date <= SystemTime::now().into()) {
             self.node.delete(&self.target).await?;
             return Err(Error::new(ErrorKind::NoChannel, "the channel has expired").about(&self.name));
@@ -246,7 +247,7 @@ impl Channel {
             }
             changed => drop(changed?),
         }
-        Ok(noted)
+        Ok(())
     }
 
     pub(super) async fn delete(&self) -> Result<(), Error> {

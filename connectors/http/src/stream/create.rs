@@ -73,24 +73,29 @@ impl Create {
             }
             found => found?,
         };
-        self.check(&found)?;
+        let expiry = channel.expiry(&found.state).await?;
+        self.check(&found, expiry)?;
         channel.touch();
         if !found.state.is_blank {
-            return describe(StatusCode::OK, channel, &found).await;
+            return describe(StatusCode::OK, channel, &found, expiry).await;
         }
         self.store(channel, &records).await?;
-        let response = describe(StatusCode::CREATED, channel, &channel.load(&alone).await?).await?;
+        let found = channel.load(&alone).await?;
+        let response =
+            describe(StatusCode::CREATED, channel, &found, channel.expiry(&found.state).await?).await?;
         Ok(if let Some(url) = self.url { response.with(LOCATION, url) } else { response })
     }
 
     /// Refuses a configuration that the channel does not have, and cannot get.
-    fn check(&self, Found { state, info }: &Found) -> Result<(), Refusal> {
+    ///
+    /// The expiry may be the original or the `present` one: a program that repeats its PUT must not fail once an operator has changed it.
+    fn check(&self, Found { state, info }: &Found, present: Expiry) -> Result<(), Refusal> {
         let (own, asked) = (&state.config, &self.config);
         let difference = if own.media_type != asked.media_type && (state.has_content || !state.is_blank) {
             format!("has the type {}", own.media_type.0)
         } else if asked.closes && state.is_unsealable {
             "can never be closed".to_owned()
-        } else if !state.is_blank && own.expiry != asked.expiry {
+        } else if !state.is_blank && ![own.expiry, present].contains(&asked.expiry) {
             "has another expiry".to_owned()
         } else if !state.is_blank && info.sealed != asked.closes {
             if info.sealed { "is closed" } else { "is open" }.to_owned()

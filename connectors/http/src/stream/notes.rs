@@ -55,14 +55,27 @@ impl Expiry {
         }
     }
 
+    /// The expiry of a channel with the `actual` settings, whose note has this one.
+    pub(super) fn present(self, actual: &Settings) -> Expiry {
+        // The settings cut an idle time of centuries short, and an earlier release that holds the data directory has none.
+        let holds =
+            self.settings().is_some_and(|own| Expiry::of(&own) == Expiry::of(actual)) || !has_expiry(actual);
+        if holds { self } else { Expiry::of(actual) }
+    }
+
     /// The protocol cannot show both settings, so a date comes first.
-    pub(super) fn of(settings: &Settings) -> Expiry {
+    fn of(settings: &Settings) -> Expiry {
         settings
             .expires_at()
             .map(Expiry::At)
             .or(settings.expires_idle().map(Expiry::Idle))
             .unwrap_or(Expiry::Never)
     }
+}
+
+/// Returns true if a channel with these settings has ever had an expiry, even one that was removed.
+pub(super) fn has_expiry(settings: &Settings) -> bool {
+    settings.iter().any(|(setting, _)| setting.is_expiry())
 }
 
 /// The settings from the PUT that created a channel.

@@ -22,7 +22,13 @@ use crate::response::{Refusal, Response, WithHeaders, empty, typed};
 
 pub(super) async fn head(channel: &Channel) -> Result<Response, Refusal> {
     let found = channel.find().await?;
-    Ok(description(StatusCode::OK, &found, channel.peek_position(found.info.id, found.info.next).await?))
+    let expiry = channel.expiry(&found.state).await?;
+    Ok(description(
+        StatusCode::OK,
+        &found,
+        expiry,
+        channel.peek_position(found.info.id, found.info.next).await?,
+    ))
 }
 
 /// A response with the channel's type, end and expiry.
@@ -30,16 +36,17 @@ pub(super) async fn describe(
     status: StatusCode,
     channel: &Channel,
     found: &Found,
+    expiry: Expiry,
 ) -> Result<Response, Refusal> {
-    Ok(description(status, found, channel.position(found.info.id, found.info.next).await?))
+    Ok(description(status, found, expiry, channel.position(found.info.id, found.info.next).await?))
 }
 
-fn description(status: StatusCode, Found { state, info }: &Found, end: Position) -> Response {
+fn description(status: StatusCode, Found { state, info }: &Found, expiry: Expiry, end: Position) -> Response {
     let response = empty(status)
         .with(CONTENT_TYPE, &state.config.media_type.0)
         .with(NEXT_OFFSET, StreamOffset(end))
         .with_flag(CLOSED, info.sealed);
-    match state.config.expiry {
+    match expiry {
         Expiry::Never => response,
         Expiry::Idle(time) => response.with(TTL, time.as_secs()),
         Expiry::At(time) => response.with(EXPIRES_AT, time.to_rfc3339()),

@@ -94,6 +94,26 @@ async fn an_expiry_that_was_removed_natively_stays_removed() {
     assert!(exists_after(&site, 300).await);
 }
 
+// NC-HTP-023
+#[tokio::test(start_paused = true)]
+async fn a_repeated_put_may_have_the_original_or_the_present_expiry() {
+    let mut site = expiring().await;
+    site.call("PUT plain", &[], "").await.is(201);
+    for (name, original) in [("a", &[TTL][..]), ("plain", &[])] {
+        site.node.change(name, Settings::default().expire_idle(Some(500 * SECOND))).await.unwrap();
+        // First the service has the channel in its memory, and then it has not.
+        for _ in 0..2 {
+            let put = format!("PUT {name}");
+            site.call(&put, original, "").await.is(200).has("stream-ttl", "500");
+            site.call(&put, &["stream-ttl: 500"], "").await.is(200);
+            site.call(&put, &["stream-ttl: 7"], "").await.is(409);
+            site.call(&format!("HEAD {name}"), &[], "").await.has("stream-ttl", "500");
+            site.replace_service();
+        }
+    }
+    site.call("PUT a", &[], "").await.is(409);
+}
+
 #[tokio::test]
 async fn a_partition_cannot_expire() {
     let site = Site::in_memory().await;
