@@ -68,7 +68,7 @@ impl Create {
                 if channel.name.partition().is_some() {
                     return Err(Refusal::invalid("partitions cannot be created over HTTP"));
                 }
-                channel.node.create(&channel.target, Settings::default()).await?;
+                self.create_blank(channel).await?;
                 channel.load(&alone).await?
             }
             found => found?,
@@ -84,6 +84,19 @@ impl Create {
         let response =
             describe(StatusCode::CREATED, channel, &found, channel.expiry(&found.state).await?).await?;
         Ok(if let Some(url) = self.url { response.with(LOCATION, url) } else { response })
+    }
+
+    /// The note brings the request's own expiry later, but only to a channel that has not got the node's default.
+    async fn create_blank(&self, channel: &Channel) -> Result<(), Error> {
+        let create = |settings| channel.node.create(&channel.target, settings);
+        if self.config.expiry != Expiry::Never {
+            match create(Settings::default().expire_idle(None)).await.map_err(|error| (error.kind(), error)) {
+                // A native program has come first, or a release without this setting holds the data directory.
+                Err((ErrorKind::Exists | ErrorKind::Unsupported | ErrorKind::Protocol, _)) => {}
+                created => return created.map(drop).map_err(|(_, error)| error),
+            }
+        }
+        create(Settings::default()).await.map(drop)
     }
 
     /// Refuses a configuration that the channel does not have, and cannot get.

@@ -94,6 +94,30 @@ async fn an_expiry_that_was_removed_natively_stays_removed() {
     assert!(exists_after(&site, 300).await);
 }
 
+// NC-HTP-024
+#[tokio::test]
+async fn the_expiry_of_a_put_overrides_the_default_of_the_node() {
+    let hour = Some(3600 * SECOND);
+    let node = Node::builder().defaults("*", Settings::default().expire_idle(hour));
+    let site = Site::start(node, TempDir::new().unwrap()).await;
+    for (name, headers, idle) in [
+        ("plain", &[][..], hour),
+        ("own", &[TTL], Some(100 * SECOND)),
+        ("dated", &["stream-expires-at: 2200-01-01T00:00:00Z"], None),
+    ] {
+        for status in [201, 200] {
+            site.call(&format!("PUT {name}"), headers, "").await.is(status);
+        }
+        let settings = site.node.settings(name).await.unwrap().settings;
+        assert_eq!((settings.expires_idle(), settings.expires()), (idle, true), "{name}");
+    }
+    site.send("native", &["x"]).await;
+    site.call("PUT native", &["content-type: application/octet-stream"], "")
+        .await
+        .is(200)
+        .has("stream-ttl", "3600");
+}
+
 // NC-HTP-023
 #[tokio::test(start_paused = true)]
 async fn a_repeated_put_may_have_the_original_or_the_present_expiry() {
