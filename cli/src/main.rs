@@ -66,6 +66,7 @@ fn main() -> ExitCode {
         allocator::keep_free_memory();
     }
     status::color(cli.color);
+    settings::defaults::install(&settled.config.by_pattern);
     settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
         status::fail(format_args!("{trouble:#}"));

@@ -1,14 +1,12 @@
 //! The command lines of `netchan create`, `set` and `truncate`.
 
-use std::time::Duration;
-
 use clap::builder::Resettable;
 use clap::{Arg, Args};
 use netchan::{Settings, Timestamp};
 use netchan_formats::time::{self, When};
 
-use super::options::{Home, Keeping, Limits};
-use super::units::{Limit, age_limit, limit};
+use super::options::{Home, IdleExpiry, Keeping, Limits};
+use super::units::{Limit, limit};
 
 const CREATE_HELP: &str = "\
 Examples:
@@ -76,9 +74,8 @@ pub(crate) struct Set {
 /// The times at which a whole channel is deleted.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Expiry {
-    /// Delete the whole channel after this time without a record or a receiver (30d, 12h; m is minutes), or `none`
-    #[arg(long, value_name = "AGE", value_parser = age_limit)]
-    expire_idle: Option<Limit<Duration>>,
+    #[command(flatten)]
+    idle: IdleExpiry,
     /// Delete the whole channel at this date or time (2099-01-01), or `none`
     #[arg(long, value_name = "TIME", value_parser = date_limit)]
     expire_at: Option<Limit<Timestamp>>,
@@ -86,10 +83,8 @@ pub(crate) struct Expiry {
 
 impl Expiry {
     /// Adds the options that were given to `settings`.
-    pub(crate) fn added_to(&self, mut settings: Settings) -> Settings {
-        if let Some(Limit(time)) = self.expire_idle {
-            settings = settings.expire_idle(time);
-        }
+    pub(crate) fn added_to(&self, settings: Settings) -> Settings {
+        let mut settings = self.idle.added_to(settings);
         if let Some(Limit(time)) = self.expire_at {
             settings = settings.expire_at(time);
         }

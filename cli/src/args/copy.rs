@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::options::{CONNECTION, Cluster, Home, Keeping, SETTINGS};
+use super::options::{CONNECTION, Cluster, Home, IdleExpiry, Keeping, SETTINGS};
 use super::units::duration_or_zero;
 
 const COPY_HELP: &str = "\
@@ -38,7 +38,7 @@ Examples:
   netchan copy 'logs/**' build7:4747/hosts/web1/ --follow --append
   netchan copy 'logs/**' build7:4747/web1/ --cursor hub --heartbeat 5m --compress-uploads
   netchan copy app all-apps --all --join build7:4747 --cursor archive
-  netchan copy app @prod/app-copy --keep-age 30d
+  netchan copy app @prod/app-copy --keep-age 30d --expire-idle 90d
   netchan copy logs/web app --append                # after the records that app has
   netchan copy app app --to-data-dir backup         # into another data directory of this machine
   netchan seal app && netchan copy app app-copy --seal --wait 30s";
@@ -87,6 +87,8 @@ pub(crate) struct Copy {
     pub(crate) wait: Option<Duration>,
     #[command(flatten, next_help_heading = SETTINGS)]
     pub(crate) keeping: Keeping,
+    #[command(flatten, next_help_heading = SETTINGS)]
+    pub(crate) expiry: IdleExpiry,
     #[command(flatten)]
     pub(crate) cluster: Cluster,
     #[command(flatten)]

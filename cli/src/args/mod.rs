@@ -56,7 +56,7 @@ pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
 #[cfg(feature = "bench")]
 pub(crate) use self::options::Durability;
-pub(crate) use self::options::{Cluster, Home, Keeping, Limits, Listen, WhenFull};
+pub(crate) use self::options::{Cluster, Home, IdleExpiry, Keeping, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::range::check_range;
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};

@@ -251,6 +251,24 @@ pub(crate) struct Keeping {
     /// The options on the command line, as `--keep-age`: an existing channel must have their settings, but need not have defaults.
     #[arg(skip)]
     pub(crate) given: Vec<String>,
+    /// The idle time of `send` or `copy`. It is no option here, since `serve` must not give it to every channel by one flag.
+    #[arg(skip)]
+    pub(crate) expiry: IdleExpiry,
+}
+
+/// The time without use after which a whole channel is deleted.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(crate) struct IdleExpiry {
+    /// Delete the whole channel after this time without a record or a receiver (30d, 12h; m is minutes), or `none`
+    #[arg(long, value_name = "AGE", value_parser = age_limit)]
+    expire_idle: Option<Limit<Duration>>,
+}
+
+impl IdleExpiry {
+    /// Adds the option to `settings`, if it was given.
+    pub(crate) fn added_to(self, settings: Settings) -> Settings {
+        self.expire_idle.into_iter().fold(settings, |settings, Limit(time)| settings.expire_idle(time))
+    }
 }
 
 /// Treatment of new records when there is no space for them.
@@ -282,7 +300,7 @@ impl Keeping {
 
     /// The settings that have a value here.
     pub(crate) fn settings(&self) -> Settings {
-        let mut settings = self.limits.settings();
+        let mut settings = self.expiry.added_to(self.limits.settings());
         if let Some(durability) = self.durability {
             settings = settings.durability(durability.into());
         }

@@ -9,7 +9,8 @@ use netchan_formats::time::EventTime;
 use regex::bytes::Regex;
 
 use super::options::{
-    CONNECTION, Cluster, Cutting, Delimiter, Home, INPUT, Keeping, Listen, SETTINGS, delimiter, joins,
+    CONNECTION, Cluster, Cutting, Delimiter, Home, INPUT, IdleExpiry, Keeping, Listen, SETTINGS, delimiter,
+    joins,
 };
 use super::units::duration_or_zero;
 
@@ -197,6 +198,8 @@ pub(crate) struct Send {
     pub(crate) cluster: Cluster,
     #[command(flatten, next_help_heading = SETTINGS)]
     pub(crate) keeping: Keeping,
+    #[command(flatten, next_help_heading = SETTINGS)]
+    pub(crate) expiry: IdleExpiry,
     #[command(flatten)]
     pub(crate) home: Home,
 }

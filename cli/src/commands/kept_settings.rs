@@ -5,7 +5,7 @@ use netchan::{Description, ErrorKind, LogOptions, Node, Partitions, Settings, Ta
 use netchan_proto::settings::Setting;
 
 use crate::args::Keeping;
-use crate::commands::retention::{describe, retention};
+use crate::commands::retention::summary;
 use crate::terminal::status::Status;
 
 /// The settings of a channel that the command creates.
@@ -84,6 +84,10 @@ pub(crate) fn differing(
         counts(option)
             && *option != if keeping.limits.queue { "--hold-cursors" } else { "--queue" }
             && match wanted.get(*setting) {
+                // A channel that never had an expiry has no value for it.
+                value if setting.is_expiry() => {
+                    value.is_some() && wanted.expires_idle() != actual.settings.expires_idle()
+                }
                 Some(value) => actual.settings.get(*setting) != Some(value),
                 None => !is_default(actual, *setting),
             }
@@ -94,7 +98,7 @@ pub(crate) fn differing(
     };
     let mut text = Vec::new();
     if !changeable.is_empty() {
-        let keeps = describe(&retention(&actual.settings));
+        let keeps = summary(&actual.settings);
         text.push(format!(
             "{}. It keeps {keeps}: to change that, give these options to `netchan set {target}`",
             listed(&changeable)
@@ -117,7 +121,7 @@ fn is_default(actual: &Description, setting: Setting) -> bool {
 }
 
 /// The options, and the settings that they are for.
-const OPTIONS: [(&str, Setting); 12] = [
+const OPTIONS: [(&str, Setting); 13] = [
     ("--durability", Setting::DURABILITY),
     ("--unsealable", Setting::UNSEALABLE),
     ("--keep-age", Setting::MAX_AGE),
@@ -130,4 +134,5 @@ const OPTIONS: [(&str, Setting); 12] = [
     ("--queue", Setting::HOLD_CURSORS),
     ("--ceiling", Setting::CEILING),
     ("--when-full", Setting::WHEN_FULL),
+    ("--expire-idle", Setting::EXPIRE_IDLE),
 ];

@@ -11,6 +11,7 @@ use netchan::Target;
 use netchan_formats::encoding;
 use serde::Deserialize;
 
+use super::defaults::{PatternDefaults, text};
 use crate::args::grant_parts;
 
 /// An example of a file, with comments.
@@ -26,9 +27,15 @@ pub(crate) struct Config {
     /// Path of the file; `None` if there is none.
     #[serde(skip)]
     pub(crate) path: Option<PathBuf>,
+    /// All of `[defaults]`, until it is divided into the next two. The places of the keys give the order of the tables.
+    #[serde(default, rename = "defaults")]
+    written: BTreeMap<toml::Spanned<String>, toml::Value>,
     /// Defaults of settings, by their options' names with `_` for `-`.
-    #[serde(default)]
+    #[serde(skip)]
     defaults: BTreeMap<String, toml::Value>,
+    /// Settings of new channels, in the order of the file.
+    #[serde(skip)]
+    pub(crate) by_pattern: Vec<PatternDefaults>,
     /// Nodes by their names.
     #[serde(default)]
     pub(crate) places: BTreeMap<String, Place>,
@@ -121,6 +128,16 @@ impl Config {
             let why = error.message().lines().collect::<Vec<_>>().join(", ");
             anyhow::anyhow!("the configuration file {}, line {line}: {why}", path.display())
         })?;
+        let mut written = Vec::from_iter(std::mem::take(&mut config.written));
+        written.sort_by_key(|(key, _)| key.span().start);
+        for (key, value) in written.into_iter().map(|(key, value)| (key.into_inner(), value)) {
+            if let toml::Value::Table(table) = &value {
+                let place = || format!("the configuration file {}, [defaults.{key:?}]", path.display());
+                config.by_pattern.push(PatternDefaults::parse(&key, table).with_context(place)?);
+            } else {
+                config.defaults.insert(key, value);
+            }
+        }
         let home = path.parent().unwrap_or(Path::new("."));
         for (name, place) in &mut config.places {
             place.check(name).with_context(|| format!("the configuration file {}", path.display()))?;
@@ -150,12 +167,7 @@ impl Config {
         Ok(match self.defaults.get(key) {
             None => None,
             Some(toml::Value::String(text)) if is_path => Some(beside(home, Path::new(text)).into()),
-            Some(toml::Value::String(text)) => Some(text.into()),
-            Some(toml::Value::Integer(number)) => Some(number.to_string().into()),
-            Some(toml::Value::Boolean(truth)) => Some(truth.to_string().into()),
-            Some(other) => {
-                bail!("{key} must be a string, an integer or a boolean, not {}", other.type_str())
-            }
+            Some(value) => Some(text(key, value)?),
         })
     }
 
@@ -347,6 +359,13 @@ mod tests {
             ("[places.a]\naddres = 'a:1'", "line 2: unknown field `addres`, expected one of `address`"),
             ("x = ", "line 1"),
             ("[place.a]", "unknown field `place`, expected `defaults` or `places`"),
+            ("[defaults.'a b']", "[defaults.\"a b\"]: this is not a pattern"),
+            (
+                "[defaults.'a/*']\nexpire_at = '2099-01-01'",
+                "unknown setting expire_at; expected one of durability",
+            ),
+            ("[defaults.'a/*']\nexpire_idle = 'soon'", "[defaults.\"a/*\"]: expire_idle: "),
+            ("[defaults.'a/*']\nkeep_size = [1]", "keep_size must be a string"),
             ("[places.a]", "places.a needs address"),
             ("[places.a]\naddress = 'a'", "places.a.address must be HOST:PORT"),
             ("[places.a]\naddress = 'a:1'\nvia = 'b'", "places.a has both address and via"),

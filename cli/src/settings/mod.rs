@@ -8,6 +8,7 @@
 //! with the values of the other sources as defaults.
 
 pub(crate) mod address;
+pub(crate) mod defaults;
 pub(crate) mod file;
 pub(crate) mod node;
 pub(crate) mod reload;
@@ -20,6 +21,7 @@ use std::fmt;
 use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, ValueHint};
+use netchan::{ChannelName, Target};
 use serde_json::json;
 
 use crate::args::help::{command, variable};
@@ -126,8 +128,15 @@ pub(crate) fn settle(
         Err(error) => return alone(cli, error),
     };
     let target = cli.command.target().cloned();
-    let mut layers =
-        Layers { known: known(&plain), variable: &variable, config: &config, place: None, used: Vec::new() };
+    let created = created_here(&cli.command);
+    let mut layers = Layers {
+        known: known(&plain),
+        variable: &variable,
+        config: &config,
+        created,
+        place: None,
+        used: Vec::new(),
+    };
     let settled = layers.check_file().and_then(|()| {
         layers.place = target.as_deref().map(|target| config.place(target)).transpose()?.flatten();
         let settled = layers.on(parser, &plain, &given)?;
@@ -147,12 +156,14 @@ pub(crate) fn settle(
         send.listen.is_shared = !is_node && given.value_source("listen") != Some(ValueSource::CommandLine);
     }
     let keeping = match &mut cli.command {
-        args::Command::Send(send) => Some(&mut send.keeping),
-        args::Command::Copy(copy) => Some(&mut copy.keeping),
+        args::Command::Send(send) => Some((&mut send.keeping, send.expiry)),
+        args::Command::Copy(copy) => Some((&mut copy.keeping, copy.expiry)),
         _ => None,
     };
-    if let (Some(keeping), Some((_, given))) = (keeping, given.subcommand()) {
-        let options = args::Keeping::augment_args(clap::Command::new("keeping"));
+    if let (Some((keeping, expiry)), Some((_, given))) = (keeping, given.subcommand()) {
+        keeping.expiry = expiry;
+        let options =
+            args::IdleExpiry::augment_args(args::Keeping::augment_args(clap::Command::new("keeping")));
         let is_given =
             |arg: &&Arg| given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
         let options = options.get_arguments().filter(is_given).filter_map(Arg::get_long);
@@ -169,11 +180,23 @@ pub(crate) fn settle(
     Ok(Settled { cli, config, settings, place, warnings, trouble: None })
 }
 
+/// The channel of this machine that the command may create with the settings of `[defaults]`.
+fn created_here(command: &args::Command) -> Option<ChannelName> {
+    let target = match command {
+        args::Command::Send(send) if send.via.is_none() => &send.target,
+        args::Command::Create(create) => &create.target,
+        args::Command::Copy(copy) => &copy.to,
+        _ => return None,
+    };
+    target.parse::<Target>().ok().filter(|target| target.remote.is_none()).map(|target| target.name)
+}
+
 /// The sources of settings besides the command line.
 struct Layers<'a> {
     known: BTreeMap<String, String>,
     variable: &'a dyn Fn(&str) -> Option<OsString>,
     config: &'a Config,
+    created: Option<ChannelName>,
     place: Option<Named<'a, 'a>>,
     used: Vec<Setting>,
 }
@@ -321,7 +344,9 @@ impl Layers<'_> {
     }
 
     fn of_file(&self, key: &str, arg: &Arg) -> Result<Option<(OsString, Origin)>> {
-        if !self.known.contains_key(key) {
+        // As the command's own choice, the general value would override the one that the node has for the channel's name.
+        let is_covered = |channel| defaults::cover(&self.config.by_pattern, channel, key);
+        if !self.known.contains_key(key) || self.created.as_ref().is_some_and(is_covered) {
             return Ok(None);
         }
         let is_path = arg.get_value_hint() == ValueHint::AnyPath;
@@ -351,7 +376,7 @@ pub(crate) fn show(args: &args::Config, settled: &Settled) -> Result<Exit> {
         }
     }
     let file = settled.config.path.as_ref().map(|path| path.display().to_string());
-    let places = &settled.config.places;
+    let (places, by_pattern) = (&settled.config.places, &settled.config.by_pattern);
     if args.json {
         let settings: serde_json::Map<_, _> = values
             .into_iter()
@@ -363,12 +388,25 @@ pub(crate) fn show(args: &args::Config, settled: &Settled) -> Result<Exit> {
             .iter()
             .map(|(name, place)| (name.clone(), json!({"address": place.address, "via": place.via})))
             .collect();
-        return print(&[json!({"file": file, "settings": settings, "places": places}).to_string()]);
+        let by_pattern: Vec<_> = by_pattern
+            .iter()
+            .map(|table| json!({"pattern": table.pattern.as_str(), "settings": table.values}))
+            .collect();
+        return print(&[
+            json!({"file": file, "settings": settings, "places": places, "defaults": by_pattern}).to_string(),
+        ]);
     }
     let mut lines = vec![format!("file  {}", file.unwrap_or_else(|| "none".to_owned())), String::new()];
     lines.extend(values.into_iter().map(|(key, variable, value)| match value {
         Some((text, origin)) => format!("{key:15} {variable:23} {text}  (from {origin})"),
         None => format!("{key:15} {variable:23} -"),
+    }));
+    if !by_pattern.is_empty() {
+        lines.push(String::new());
+    }
+    lines.extend(by_pattern.iter().map(|table| {
+        let values: Vec<_> = table.values.iter().map(|(key, value)| format!("{key} = {value}")).collect();
+        format!("{:15} {}", table.pattern.as_str(), Plain(values.join(", ")))
     }));
     if !places.is_empty() {
         lines.push(String::new());

@@ -10,6 +10,7 @@ use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
+use crate::settings::defaults;
 use crate::settings::tokens::{self, Role};
 
 impl Home {
@@ -65,8 +66,7 @@ impl Home {
     /// Like [`here`](Self::here), with the tokens of `--grant`.
     fn here_with(&self, shared: bool, grants: &[Grant]) -> Result<NodeBuilder> {
         limits::raise_descriptors();
-        Ok(self
-            .builder(Role::Node, grants)?
+        Ok(defaults::apply_to(self.builder(Role::Node, grants)?)
             .data_dir(self.data_dir()?)
             .store(self.store_options())
             .shared(shared))

@@ -539,3 +539,54 @@ fn an_expiry_is_shown_and_the_next_node_applies_it() {
     });
     end(node);
 }
+
+/// The idle time of a channel in days, and the number of records that it keeps.
+fn idle_days_and_records(dir: &TestDir, channel: &str) -> (Option<u64>, Option<u64>) {
+    let info = info_of(dir, channel);
+    (
+        info["expire_idle_ns"].as_u64().map(|ns| ns / 86_400_000_000_000),
+        info["retention"]["max_records"].as_u64(),
+    )
+}
+
+#[test]
+fn send_and_copy_give_a_new_channel_an_idle_time_beside_its_retention() {
+    let dir = channel_app("--expire-idle 3d --keep-records 5000");
+    let (_node, address) = serving(&dir, "--keep-records 7000");
+    dir.run_with_stdin(&format!("send {address}/sent --expire-idle 3d"), b"x\n").success();
+    dir.run(&format!("copy app {address}/copied --expire-idle 3d")).success();
+    dir.run(&format!("copy app* {address}/pushed/ --expire-idle 3d --keep-records 5000")).success();
+    for (channel, records) in [("app", 5000), ("sent", 7000), ("copied", 7000), ("pushed/app", 5000)] {
+        assert_eq!(idle_days_and_records(&dir, channel), (Some(3), Some(records)), "{channel}");
+    }
+
+    let send = |flags: &str| dir.run_with_stdin(&format!("send app {flags}"), b"x\n").success().stderr;
+    assert!(send("--expire-idle 4d").contains("not applied: --expire-idle"));
+    for flags in ["--expire-idle 3d", "--keep-records 5000"] {
+        assert!(!send(flags).contains("not applied"), "{flags}");
+    }
+    assert_eq!(idle_days_and_records(&dir, "app").0, Some(3));
+}
+
+#[test]
+fn the_configuration_file_has_defaults_for_patterns() {
+    let dir = TestDir::new();
+    let file = "[defaults]\nkeep_records = 1\n[defaults.'hosts/*']\nkeep_records = 2\nexpire_idle = '2d'\n\
+                [defaults.'*/late']\nexpire_idle = '3d'";
+    std::fs::write(dir.path("file"), file).unwrap();
+    for args in ["other", "hosts/sent", "hosts/own --keep-records 9 --expire-idle none"] {
+        dir.run_with_stdin(&format!("send --config file {args}"), b"x\n").success();
+    }
+    let (_node, address) = serving(&dir, "--config file");
+    dir.run_with_stdin(&format!("send {address}/hosts/late"), b"x\n").success();
+    for (channel, expected) in [
+        ("other", (None, Some(1))),
+        ("hosts/sent", (Some(2), Some(2))),
+        ("hosts/own", (None, Some(9))),
+        ("hosts/late", (Some(3), Some(2))),
+    ] {
+        assert_eq!(idle_days_and_records(&dir, channel), expected, "{channel}");
+    }
+    let shown = dir.run("config --config file").success().lines();
+    assert_eq!(shown.last().unwrap(), "*/late          expire_idle = 3d");
+}
