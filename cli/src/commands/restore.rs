@@ -60,6 +60,7 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
             "the records of {channel} do not expire in this directory; if you serve it, run `netchan set {channel}{age}{free} --data-dir {dir:?}`"
         ));
     }
+    report_lifted_expiry(&restored, &dir, status);
     if args.newest {
         status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
     } else if is_selective(args) {
@@ -108,6 +109,25 @@ fn not_restored(error: StoreError, dir: &Path, args: &args::Restore) -> anyhow::
     };
     let error = if advice.is_empty() { error.into() } else { anyhow!("{error}{advice}") };
     anyhow::Error::context(error, format!("{} was not restored", dir.display()))
+}
+
+fn report_lifted_expiry(restored: &Restored, dir: &str, status: Status) {
+    for (channel, before) in &restored.lifted_expiry {
+        // `set` refuses a date that has passed.
+        let passed = before.expires_at().filter(|date| *date <= time::now());
+        let idle = before.expires_idle().map(|idle| format!(" --expire-idle {}s", idle.as_secs_f64().ceil()));
+        let date = before.expires_at().filter(|_| passed.is_none());
+        let date = date.map(|date| format!(" --expire-at {}", time::rfc3339(date)));
+        let options: String = idle.into_iter().chain(date).collect();
+        let mut text = format!("{channel} does not expire in this directory");
+        if let Some(date) = passed {
+            text += &format!(", though its date {} has passed", time::in_message(date));
+        }
+        if !options.is_empty() {
+            text += &format!("; if you serve it, run `netchan set {channel}{options} --data-dir {dir:?}`");
+        }
+        status.warn(text);
+    }
 }
 
 fn report_losses(restored: &Restored, status: Status) {

@@ -255,3 +255,18 @@ fn a_restore_that_misses_an_object_names_the_salvage_which_names_the_lost_offset
     assert!(restore("--at 1s --data-dir then").code(1).stderr.contains("--bucket-history"));
     restore("--salvage --newest").code(2);
 }
+
+#[test]
+fn a_restore_of_an_earlier_time_prints_the_command_that_puts_the_expiry_back() {
+    let dir = TestDir::new();
+    dir.run("create app --expire-idle 2d --expire-at 2200-01-01").success();
+    let expiry = |options: &str| {
+        let info = json(&dir, &format!("info app {options}"));
+        [info["expire_idle_ns"].clone(), info["expire_at"].clone()]
+    };
+    stop(serve(&dir, "--bucket-history 1h", "serving").0);
+    let said = dir.run(&format!("restore {} --at now --data-dir earlier", url(&dir))).success().stderr;
+    assert_eq!(expiry("--data-dir earlier"), [Value::Null, Value::Null]);
+    dir.spawn_command(dir.shell(said.split('`').nth(1).unwrap())).wait().success();
+    assert_eq!(expiry("--data-dir earlier"), expiry(""));
+}

@@ -11,9 +11,9 @@ use super::options::{Bucket, BucketOptions};
 use super::replica::download;
 use super::salvage::Restored;
 use super::selection::Selection;
-use crate::StoreError;
 use crate::disk::{Disk, RealDisk};
 use crate::meta::failed;
+use crate::{Store, StoreError, StoreOptions};
 
 /// Fetches a data directory from a bucket, and changes nothing there.
 ///
@@ -35,6 +35,7 @@ impl Restore {
     /// Restores what the owner had begun to upload by this time of its clock. The time must be within the [history](BucketOptions::history).
     ///
     /// The limits `max_age` and `min_free` are lifted, so that the records stay until they are copied. [`Restored::lifted`] has their values.
+    /// So are both kinds of expiry, which [`Restored::lifted_expiry`] has.
     pub fn at(mut self, time: impl Into<Timestamp>) -> Restore {
         self.selection.wanted.at = Some(time.into());
         self
@@ -71,7 +72,16 @@ impl Restore {
         disk: Arc<dyn Disk>,
         progress: &mut dyn FnMut(&BucketStatus),
     ) -> Result<Restored, StoreError> {
+        let is_earlier = self.selection.wanted.at.is_some();
         let selection = Some(self.selection).filter(|selection| *selection != Selection::default());
-        download(disk, &self.options, Goal::Restore, selection, progress)
+        let mut restored = download(Arc::clone(&disk), &self.options, Goal::Restore, selection, progress)?;
+        // The expiry is in the state log, which can only be opened once the directory is complete and has left the bucket.
+        if is_earlier {
+            let store = Store::open_with(disk, StoreOptions::default(), true)?; // without upkeep
+            let lifted = store.lift_expiry();
+            store.close();
+            restored.lifted_expiry = lifted?;
+        }
+        Ok(restored)
     }
 }

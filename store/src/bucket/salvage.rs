@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use netchan_proto::bucket::{BucketStatus, FileKind, FileName, Journal, Manifest, Object};
-use netchan_proto::{ChannelName, LogId, Offset, Timestamp};
+use netchan_proto::{ChannelName, LogId, Offset, Settings, Timestamp};
 
 use crate::disk::{Disk, Open};
 use crate::log::file::read_exactly;
@@ -34,6 +34,8 @@ pub struct Restored {
     pub is_cut_short: bool,
     /// The channels whose limits a restore of an [earlier time](super::Restore::at) has lifted, each with the retention that it had.
     pub lifted: Vec<(ChannelName, Retention)>,
+    /// The channels whose [expiry](Settings::expire_idle) such a restore has lifted, each with the one that it had.
+    pub lifted_expiry: Vec<(ChannelName, Settings)>,
 }
 
 impl Restored {

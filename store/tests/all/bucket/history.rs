@@ -173,3 +173,25 @@ fn the_records_of_an_earlier_time_do_not_expire() {
     store.run_commits(clock.now());
     assert_eq!(texts(&log), records(0..50));
 }
+
+// NC-BKT-065
+#[test]
+fn only_a_restore_of_an_earlier_time_lifts_the_expiry() {
+    let (disk, bucket) = (sim_disk(1), Memory::default());
+    let never = netchan_proto::Settings::default().expire_idle(None).expire_at(None);
+    let expiring = never.clone().expire_idle(Some(DAY)).expire_at(Some(Timestamp(i64::MAX / 2)));
+    run(&disk, bucket.options().history(DAY), 10, |store| {
+        store.create_expiring(&name("a"), &small(Durability::Sync), &expiring).unwrap();
+        store.create_or_open(&name("b"), &small(Durability::Sync)).unwrap();
+        send(store, 0..50);
+    });
+    let expiry = |disk: SimDisk| {
+        let store =
+            Store::open(Arc::new(disk), crate::rig::options(&crate::rig::HandClock::default())).unwrap();
+        store.expiry(&name("a"))
+    };
+    let (disk, restored) = bucket.restore_with(|restore| restore.at(hour(11))).unwrap();
+    assert_eq!((restored.lifted_expiry, expiry(disk)), (vec![(name("a"), expiring.clone())], never));
+    let (disk, restored) = bucket.restore_with(Restore::salvage).unwrap();
+    assert_eq!((restored.lifted_expiry, expiry(disk)), (vec![], expiring));
+}
