@@ -263,7 +263,7 @@ pub fn parse_pattern(text: &str) -> Result<(Option<Remote>, Pattern), Error> {
 /// Returns a test for the channels that match `pattern`. A name without `*` stands for its partitions too.
 pub(crate) fn meant_by(pattern: &Pattern) -> impl Fn(&ChannelName) -> bool + Send + Sync {
     let matcher = pattern.matcher();
-    move |name| matcher.matches(name) || name.base().as_str() == pattern.as_str()
+    move |name| matcher.covers(name)
 }
 
 fn pattern(text: &str) -> Result<Pattern, Error> {

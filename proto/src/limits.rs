@@ -94,6 +94,18 @@ pub const MAX_CHANNEL_CURSORS: usize = 1024;
 pub const MAX_NODE_CURSORS: usize = 1 << 20;
 /// Cursors of a node whose channels do not exist. It is also the number of cursors that earlier releases list.
 pub const MAX_ORPHANS: usize = 16 << 10;
+/// Pattern cursors of a node.
+pub const MAX_PATTERN_CURSORS: usize = 1024;
+/// Deleted logs that a node remembers.
+pub const MAX_DELETIONS: usize = 16 << 10;
+/// Bytes that they take, with the offsets of their cursors.
+pub const MAX_DELETIONS_BYTES: usize = 8 << 20;
+/// Time between two renewals of a pattern cursor. It is below [`HOLD_GRACE`], so that a running receiver never loses its hold.
+pub const HOLD_RENEWAL: Duration = Duration::from_secs(1800);
+/// Time without a sign of a cursor's receiver after which it keeps no idle channel, and no channel in which it has not begun.
+pub const HOLD_SILENCE: Duration = Duration::from_secs(30 * 86_400);
+/// Time for which a running node must have found that silence before it acts.
+pub const HOLD_GRACE: Duration = Duration::from_secs(3600);
 /// Settings in one CREATE, CHANGE or DESCRIPTION.
 pub const MAX_SETTINGS: usize = 64;
 /// Tokens of a node, each with its own permissions.

@@ -69,6 +69,8 @@ pub struct Matcher {
     all: States,
     /// Accepting states.
     ends: States,
+    /// The pattern has no `*`.
+    is_name: bool,
 }
 
 impl Pattern {
@@ -140,6 +142,12 @@ impl Matcher {
         !here.and(self.ends).is_empty()
     }
 
+    /// Like [`matches`](Self::matches), but a pattern without `*` stands for the partitions of its channel too.
+    #[must_use]
+    pub fn covers(&self, name: &ChannelName) -> bool {
+        self.matches(name) || (self.is_name && name.partition().is_some() && self.matches(&name.base()))
+    }
+
     /// Heap memory in bytes: about 40 for each distinct byte of the pattern other than `*`.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -191,7 +199,7 @@ impl Matcher {
             }
         }
         let literals = literals.into_boxed_slice();
-        Matcher { literals, stars, entries, levels, all, ends }
+        Matcher { literals, stars, entries, levels, all, ends, is_name: !Pattern::is_meant(text) }
     }
 
     /// Adds the states that are entered without consuming a byte.

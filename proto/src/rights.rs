@@ -74,6 +74,21 @@ impl Rights {
         rules.fold(self.everywhere, |all, rule| all.and(rule.may))
     }
 
+    /// What is certainly permitted for all channels that match `pattern`. A rule counts if it has the same pattern, if it ends in
+    /// `/**` and `pattern` is below that, or if `pattern` means one channel.
+    #[must_use]
+    pub fn on_all(&self, pattern: &Pattern) -> Permissions {
+        let text = pattern.as_str();
+        if let Ok(channel) = ChannelName::new(text.split_once('@').map_or(text, |(base, _)| base)) {
+            return self.on(&channel);
+        }
+        let covers = |rule: &&Rule| {
+            let above = rule.pattern.as_str().strip_suffix("**");
+            rule.pattern == *pattern || above.is_some_and(|above| text.starts_with(above))
+        };
+        self.by_pattern.iter().filter(covers).fold(self.everywhere, |all, rule| all.and(rule.may))
+    }
+
     /// What is permitted for all channels.
     #[must_use]
     pub fn everywhere(&self) -> Permissions {
@@ -123,6 +138,25 @@ mod tests {
 
     fn name(text: &str) -> ChannelName {
         ChannelName::new(text).unwrap()
+    }
+
+    // NC-REM-004
+    #[test]
+    fn a_rule_counts_for_a_pattern_only_if_it_has_all_its_channels() {
+        let covers = |rule: &str, pattern: &str| {
+            let rights = Rights::default().with(Permissions::READ, &rule.parse().unwrap());
+            rights.on_all(&pattern.parse().unwrap()).has(Permissions::READ)
+        };
+        for (rule, pattern) in
+            [("a/*", "a/*"), ("a/**", "a/b/*"), ("**", "*"), ("a*", "ab@*"), ("a/*", "a/b")]
+        {
+            assert!(covers(rule, pattern), "{rule} {pattern}");
+        }
+        for (rule, pattern) in
+            [("a/*", "a/**"), ("a/**", "**"), ("a/**", "a*/b"), ("a/b", "a/b*"), ("a", "*@0")]
+        {
+            assert!(!covers(rule, pattern), "{rule} {pattern}");
+        }
     }
 
     fn pattern(text: &str) -> Pattern {

@@ -16,6 +16,7 @@ use crate::state_log::{Change, StateLog, Values};
 use crate::{LogError, StoreError};
 
 mod groups;
+pub(crate) mod patterns;
 
 pub use self::groups::{GroupState, StoredGroup};
 
@@ -278,18 +279,25 @@ impl Cursors {
         })
     }
 
-    /// Deletes the cursor. Durable when this returns. Blocks on the disk.
+    /// Deletes the cursor, and ends the hold of the [pattern cursors](Self::renew_pattern) that would take its place. Durable when this
+    /// returns. Blocks on the disk.
     ///
     /// # Errors
-    /// [`CursorError::NoCursor`], [`CursorError::Store`].
+    /// [`CursorError::NoCursor`] if there is neither, [`CursorError::Store`].
     pub fn delete(&self, key: &CursorKey) -> Result<(), CursorError> {
-        self.state.change(|values| match find(values, key) {
-            Some(cursor) => {
+        self.state.change(|values| {
+            let found = find(values, key);
+            let is_last = values.cursors_named(&key.cursor) == usize::from(found.is_some());
+            let mut changes = patterns::release(values, key, is_last);
+            if let Some(cursor) = found {
                 self.deleted_up_to.fetch_max(cursor.info.generation, Ordering::Relaxed);
-                let changes = [(key_of(key), None)].into_iter().chain(values.forget_first_use(&key.cursor));
-                Ok(((), changes.collect()))
+                changes.push((key_of(key), None));
             }
-            None => Err(CursorError::NoCursor(key.clone())),
+            if changes.is_empty() {
+                return Err(CursorError::NoCursor(key.clone()));
+            }
+            changes.extend(values.forget_first_use(&key.cursor).filter(|_| is_last));
+            Ok(((), changes))
         })
     }
 }

@@ -55,6 +55,7 @@ mod log;
 mod meta;
 mod options;
 mod os;
+mod pattern_entry;
 mod reserve;
 mod standby;
 mod state_log;

@@ -1,10 +1,11 @@
-//! Keys and values that a store keeps beside its channels: cursors, and notes of how logs ended.
+//! Keys and values that a store keeps beside its channels: cursors, the last deletions, and notes of how logs ended.
 //!
 //! They are stored in a log under `state/`. A record has the key, and as its payload a byte that says whether the key is set or
 //! removed, followed by the value. The last record of a key counts. The log is compacted by beginning a new segment with all current
 //! values and removing the older segments.
 
 mod cursor_index;
+mod deletions;
 mod marks;
 pub(crate) mod notes;
 
@@ -18,6 +19,7 @@ use netchan_proto::batch::{Batch, BatchError, BatchHeader, HEADER_LEN};
 use netchan_proto::{ChannelName, Offset, RecordRef};
 
 use self::cursor_index::CursorIndex;
+use self::deletions::DeletionsSize;
 use crate::cursor_entry::prefix_of;
 use crate::error::{log_unusable, store_error};
 use crate::log::{Env, Log, Past};
@@ -97,6 +99,7 @@ struct Table {
     written: usize,
     is_compacting: bool,
     cursors: CursorIndex,
+    deletions: DeletionsSize,
 }
 
 impl fmt::Debug for StateLog {
@@ -123,9 +126,11 @@ impl Table {
         if let Some(old) = old {
             self.live = self.live.saturating_sub(key.len() + old.len());
             self.cursors.remove(key, &old);
+            self.deletions.remove(key, &old);
         }
         if let Some(value) = value {
             self.cursors.add(key, value);
+            self.deletions.add(key, value);
         }
         self.written += key.len() + value.map_or(0, <[u8]>::len) + HEADER_LEN;
     }
@@ -272,7 +277,7 @@ impl StateLog {
                 for (key, value) in &changes {
                     self.set(&mut table, key, value.as_deref())?;
                 }
-                next = Values(&table).next_excess();
+                next = Values(&table).next_excess().or_else(|| Values(&table).next_excess_deletion());
             }
             decided
         };

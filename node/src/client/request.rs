@@ -8,7 +8,7 @@ use std::task::Waker;
 
 use netchan_proto::conn::{Connection, ConnectionError, Event, Full};
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_MEMBERS};
-use netchan_proto::wire::{Cursors, List, ListMembers, Readers, Reply, Request, Roles, StreamId};
+use netchan_proto::wire::{Cursors, Deletions, List, ListMembers, Readers, Reply, Request, Roles, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogInfo, Side};
 
 use crate::client::reconnect::{Passed, Reconnect};
@@ -167,10 +167,19 @@ impl PendingRequest {
 
 /// Returns true if the request can safely be carried out twice.
 pub(crate) fn only_reads(request: &Request) -> bool {
-    use Request::{Bucket, Cursors, Describe, Groups, List, Members, Readers, Stat, Status};
+    use Request::{Bucket, Cursors, Deletions, Describe, Groups, List, Members, Readers, Stat, Status};
     matches!(
         request,
-        Bucket | Cursors(_) | Describe(_) | Groups(_) | List(_) | Members(_) | Readers(_) | Stat(_) | Status
+        Bucket
+            | Cursors(_)
+            | Deletions(_)
+            | Describe(_)
+            | Groups(_)
+            | List(_)
+            | Members(_)
+            | Readers(_)
+            | Stat(_)
+            | Status
     )
 }
 
@@ -217,6 +226,11 @@ pub(crate) fn next_page(request: &Request, reply: &Reply, items: &mut usize) -> 
             let after = page.groups.last().map(|info| info.key.clone());
             let goes_on = page.more && is_new;
             goes_on.then(|| Request::Groups(Cursors { channel: asked.channel.clone(), after }))
+        }
+        (Request::Deletions(asked), Reply::Deletions(page)) => {
+            let goes_on = page.more && Some(page.next) > asked.after;
+            let next = || Deletions::new(asked.pattern.clone(), asked.cursor.clone(), Some(page.next));
+            goes_on.then(|| Request::Deletions(next()))
         }
         (Request::Members(asked), Reply::Members(page)) => {
             *items += page.members.len();

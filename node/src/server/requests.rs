@@ -26,6 +26,7 @@ pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
     if matches!(request, Request::FreePort(_)) && !shared.connection.is_trusted() {
         return shared.refuse(stream, keeps_port());
     }
+    shared.asks_for_deletions |= matches!(request, Request::Deletions(_));
     if needs_no_store(&request) && shared.node.out_of_service().is_some() {
         // All threads may be waiting for the bucket.
         let reply = handle(&shared.node, &shared.peer, shared.rights(), request);
@@ -123,6 +124,16 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
             node.groups().restart(&key);
             Reply::Done(Done { final_offset: None })
         }
+        Request::PatternCursor(asked) => {
+            // It would hold for ever the channels that its receiver cannot see.
+            if !rights.on_all(&asked.pattern).has(Permissions::READ.and(Permissions::CURSORS)) {
+                let text = "the token lacks the rights `read` and `cursors` for some channels of the pattern";
+                return Err(ErrorFrame::new(ErrorCode::PERMISSION, text));
+            }
+            store()?.cursors().renew_pattern(&asked, node.clock()).map_err(cursors::cursor_error_frame)?;
+            Reply::Done(Done { final_offset: None })
+        }
+        Request::Deletions(asked) => Reply::Deletions(store()?.deletions(&asked, reads)),
         Request::Cursors(asked) => {
             let all = store()?.cursors();
             let (cursors, more) = visible::page(

@@ -102,6 +102,7 @@ impl Served {
             readers: 0,
             has_queued_readers: false,
             is_dismissed: false,
+            asks_for_deletions: false,
             now,
             stats: node.stats().connection(),
             traffic: Traffic::default(),

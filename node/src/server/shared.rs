@@ -43,6 +43,8 @@ pub(super) struct Shared {
     pub(super) has_queued_readers: bool,
     /// Its workers get no more jobs, because their port is about to close.
     pub(super) is_dismissed: bool,
+    /// The peer has sent DELETIONS, so its watching streams tell it when to ask again.
+    pub(super) asks_for_deletions: bool,
     pub(super) now: Instant,
     pub(super) stats: ConnectionStats,
     /// The connection's traffic that is counted already.

@@ -24,6 +24,8 @@ pub(super) struct WatchStream {
     store: Option<Store>,
     /// The creation number of the last channel that was checked.
     after: u64,
+    /// The number of deletions that were checked.
+    deleted: u64,
     /// All channels that existed were reported.
     is_complete: bool,
     ready: Arc<Ready>,
@@ -47,6 +49,7 @@ impl WatchStream {
             matcher,
             store,
             after: 0,
+            deleted: 0,
             is_complete: false,
             ready,
             waker,
@@ -88,6 +91,10 @@ impl WatchStream {
                 );
                 return Step::Over;
             };
+            // The deletions that match are among the ends.
+            if shared.asks_for_deletions && store.has_deleted(&mut self.deleted, |_| false) {
+                shared.connection.ends(self.id, Ends::new(false, Vec::new()));
+            }
             self.complete_ends(ends, store.clone(), shared);
             return Step::Moved;
         }
@@ -98,7 +105,9 @@ impl WatchStream {
         }
         let becomes_complete = !created.more && !self.is_complete;
         self.is_complete |= !created.more;
-        if becomes_complete || !created.channels.is_empty() {
+        // It comes after the waker was left, so that no deletion falls between the two.
+        let has_deleted = shared.asks_for_deletions && store.has_deleted(&mut self.deleted, matches);
+        if becomes_complete || has_deleted || !created.channels.is_empty() {
             let channels = created.channels.into_iter().map(|(name, log)| WatchedChannel { name, log });
             let watched = Watched { complete: becomes_complete, channels: channels.collect() };
             shared.connection.watched(self.id, &watched);

@@ -60,6 +60,11 @@ impl RateLimit {
             Reply::List(page) => page.more,
             Reply::Cursors(page) => page.more,
             Reply::Groups(page) => page.more,
+            Reply::Deletions(page) => {
+                // A receiver asks again and commits for each deletion, however fast they come.
+                self.add_ends(page.deletions.len());
+                page.more
+            }
             _ => false,
         };
         self.fill(u64::from(has_more) * COST);

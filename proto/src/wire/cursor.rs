@@ -36,7 +36,7 @@ impl CursorKey {
     }
 }
 
-fn cursor_name(input: &[u8]) -> Parsed<'_, CursorName> {
+pub(super) fn cursor_name(input: &[u8]) -> Parsed<'_, CursorName> {
     let (input, bytes) = bytes8(input)?;
     match CursorName::new(text(bytes, "cursor")?) {
         Ok(cursor) => Ok((input, cursor)),

@@ -13,7 +13,7 @@
 //! | `stream`, `start` | receiving a channel, and the position to start from |
 //! | `publish` | publishing to a channel |
 //! | `request` | STAT, LIST, SEAL, DELETE |
-//! | `cursor` | cursors |
+//! | `cursor`, `deletions` | cursors; pattern cursors, and the list of deleted logs |
 //! | `members`, `message_part` | the members of a cluster, their datagrams and long messages |
 //! | `admin` | creating and describing channels, and changing their settings |
 //! | `status`, `counter`, `bucket` | STATUS, READERS, BUCKET, and the counters of a node |
@@ -30,6 +30,7 @@ mod control;
 mod counter;
 mod cursor;
 mod decode;
+mod deletions;
 mod ends;
 mod frame;
 mod handshake;
@@ -55,6 +56,7 @@ pub use control::{ErrorFrame, GoAway};
 pub use counter::{Counter, CounterKind, CounterUnit, Counters};
 pub use cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
 pub use decode::DecodeError;
+pub use deletions::{Deletion, Deletions, DeletionsPlace, DeletionsReply, PatternCursor};
 pub use ends::{ChannelEnd, Ends};
 pub use frame::{FRAME_HEADER_LEN, FrameError, FrameHeader, FrameType, PREFACE, Scope, StreamId};
 pub use handshake::{

@@ -11,6 +11,7 @@ use super::append::Append;
 use super::control::{ErrorFrame, GoAway};
 use super::cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
 use super::decode::{DecodeError, range, whole};
+use super::deletions::{Deletions, DeletionsReply, PatternCursor};
 use super::ends::Ends;
 use super::frame::{FrameType, Scope};
 use super::handshake::{Auth, Hello, Reject, Relayed, Roles, Welcome};
@@ -365,6 +366,8 @@ frames! {
         0x45 GROUPS_REPLY Groups(GroupsReply);
         /// A node's role in its bucket.
         0x49 BUCKET_REPLY Bucket(Box<BucketStatus>);
+        /// A page of deleted logs.
+        0x4F DELETIONS_REPLY Deletions(DeletionsReply);
     }
     requests {
         /// Creates a channel.
@@ -409,5 +412,9 @@ frames! {
         0x47 MESSAGE_PART MessagePart(MessagePart) => DONE, NONE, READ;
         /// Returns a node's role in its bucket, its lag and its error.
         0x48 BUCKET Bucket => BUCKET_REPLY, NONE, STATUS;
+        /// Lists the deleted logs that match a pattern.
+        0x4E DELETIONS Deletions(Deletions) => DELETIONS_REPLY, NONE, READ;
+        /// Stores or renews a pattern cursor.
+        0x1E PATTERN_CURSOR PatternCursor(PatternCursor) => DONE, NONE, CURSORS;
     }
 }

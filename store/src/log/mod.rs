@@ -14,7 +14,7 @@
 //! | `state`, `writer` | the two halves of a log, each under its own lock |
 //! | `handle` | [`Log`], and the data behind it |
 //! | `append`, `poll`, `read`, `seek`, `lag`, `info` | what senders and readers call |
-//! | `retention` | decides which segments to delete, and deletes them |
+//! | `gate`, `retention` | whether records are still needed; which segments to delete, and their removal |
 //! | `commit`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
 //! | `settings`, `truncate`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
 //!
@@ -31,6 +31,7 @@ pub(crate) mod committer;
 mod deadlines;
 pub(crate) mod epochs;
 pub(crate) mod file;
+pub(crate) mod gate;
 mod handle;
 mod idle;
 pub(crate) mod index;

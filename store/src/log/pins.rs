@@ -1,5 +1,7 @@
 //! Records that retention must keep because a cursor has not passed them (spec/08-disk.md, NC-DSK-087 to 089).
 //!
+//! A pattern cursor pins all records of a matching log in which its cursor has no position.
+//!
 //! A cursor pins from every position at which a power cut may restore it: its last durable position, and those of later changes.
 //! This table has its own lock, so that trimming never waits for the state log, which is locked during disk operations. Logs with
 //! pinned segments are registered here, and trimmed once the cursors have moved.
@@ -10,9 +12,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use netchan_proto::{ChannelName, LogId, Offset, Position, Positions};
+use netchan_proto::wire::CursorKey;
+use netchan_proto::{ChannelName, CursorName, LogId, Matcher, Offset, Position, Positions, Timestamp};
 
 use crate::cursor_entry as entry;
+use crate::pattern_entry::{self, StoredPattern};
 use crate::sync::{Mutex, locked};
 
 /// A log whose records cursors can pin.
@@ -37,6 +41,16 @@ struct Table<L> {
     /// The offsets and keys of changes that may not be durable yet.
     pending: VecDeque<(Offset, Bytes)>,
     waiting: BTreeMap<ChannelName, WaitingLog<L>>,
+    /// The pattern cursors that hold, by their keys.
+    patterns: BTreeMap<Bytes, PatternHold>,
+    /// One of them has stopped holding, which may free any of the waiting logs.
+    has_lost_pattern: bool,
+}
+
+struct PatternHold {
+    cursor: CursorName,
+    matcher: Matcher,
+    renewed: Timestamp,
 }
 
 /// Where a change puts a cursor.
@@ -45,6 +59,7 @@ struct Change {
     offset: Offset,
     /// `None` if the cursor was deleted.
     position: Option<Positions>,
+    moved: Timestamp,
     is_group: bool,
 }
 
@@ -69,12 +84,40 @@ impl Change {
 
 impl<L: PinnedLog> Table<L> {
     fn is_pinned(&self, log: &L, before: Offset, is_queue: bool) -> bool {
+        self.needs(log, before, is_queue).next().is_some()
+    }
+
+    /// For each reader that needs records of `log` before `before`, the time when it was last heard of.
+    fn needs(&self, log: &L, before: Offset, is_queue: bool) -> impl Iterator<Item = Timestamp> {
         let name = log.name();
         // A cursor of a partitioned channel may be stored under the channel's own name.
-        let whole = name.partition().map(|_| name.base());
-        let mut changes =
-            std::iter::once(name).chain(&whole).flat_map(|name| self.cursors_of(name)).flatten();
-        changes.any(|change| change.pins(log, before)) || (is_queue && !self.have_groups_begun(log))
+        let names = std::iter::once(name.clone()).chain(name.partition().map(|_| name.base()));
+        let changes = names.flat_map(|name| self.cursors_of(&name)).flatten();
+        let own = changes.filter(move |change| change.pins(log, before)).map(|change| change.moved);
+        let matching = self.patterns.values().filter(move |hold| hold.matcher.covers(name));
+        let behind = matching.filter(move |hold| !self.has_passed(log, &hold.cursor, before));
+        // Nobody has come for the jobs yet.
+        let first_group = (is_queue && !self.have_groups_begun(log)).then_some(Timestamp::MIN);
+        own.chain(behind.map(|hold| hold.renewed)).chain(first_group)
+    }
+
+    /// Returns true if the cursor is in this log, and has passed the records before `before`.
+    fn has_passed(&self, log: &L, cursor: &CursorName, before: Offset) -> bool {
+        let key = entry::key_of(&CursorKey { channel: log.name().clone(), cursor: cursor.clone() });
+        let has_passed = |change: &Change| {
+            change.position.as_ref().is_some_and(|at| at.of(log.id()).is_some()) && !change.pins(log, before)
+        };
+        self.cursors.get(&key[..]).is_some_and(|changes| changes.iter().all(has_passed))
+    }
+
+    fn note_pattern(&mut self, key: &[u8], value: Option<&[u8]>) {
+        match value.and_then(|value| StoredPattern::decode(key, value)).filter(|stored| stored.holds) {
+            Some(StoredPattern { cursor, pattern, renewed, .. }) => {
+                let hold = PatternHold { cursor, matcher: pattern.matcher(), renewed };
+                self.patterns.insert(Bytes::copy_from_slice(key), hold);
+            }
+            None => self.has_lost_pattern |= self.patterns.remove(key).is_some(),
+        }
     }
 
     /// Returns true if the log has a group, and none that is still in an earlier log of its name.
@@ -91,7 +134,7 @@ impl<L: PinnedLog> Table<L> {
         self.waiting.get_key_value(channel).into_iter().chain(partitions).map(|(name, _)| name.clone())
     }
 
-    fn cursors_of(&self, name: &ChannelName) -> impl Iterator<Item = &Vec<Change>> {
+    fn cursors_of(&self, name: &ChannelName) -> impl Iterator<Item = &Vec<Change>> + use<'_, L> {
         let prefix = entry::prefix_of(name);
         let cursors = self.cursors.range(Bytes::copy_from_slice(&prefix)..);
         cursors.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, changes)| changes)
@@ -100,24 +143,28 @@ impl<L: PinnedLog> Table<L> {
 
 impl<L: PinnedLog> RetentionPins<L> {
     pub(crate) fn new() -> RetentionPins<L> {
-        let (cursors, pending, waiting) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
-        RetentionPins(Mutex::new(Table { cursors, pending, waiting }))
+        let (cursors, pending, waiting, patterns) = Default::default();
+        RetentionPins(Mutex::new(Table { cursors, pending, waiting, patterns, has_lost_pattern: false }))
     }
 
     /// Notes that the state log's record at `offset` sets `key` to `value`, or removes it. The new position pins at once; the
     /// one before it also does until the change is durable.
     pub(crate) fn note(&self, offset: Offset, key: &[u8], value: Option<&[u8]>) {
+        if key.starts_with(pattern_entry::PREFIX) {
+            return locked(&self.0).note_pattern(key, value);
+        }
         if !entry::is_key(key) {
             return;
         }
         let cursor = value.and_then(|value| entry::decode_cursor(key, value));
         let is_group = cursor.as_ref().is_some_and(|cursor| !cursor.group.is_empty());
+        let moved = cursor.as_ref().map_or(Timestamp::MIN, |cursor| cursor.info.moved);
         let position = cursor.map(|cursor| cursor.info.position);
         let key = Bytes::copy_from_slice(key);
         let mut table = locked(&self.0);
         // Most cursors have one change, and a vector would reserve four.
         let changes = table.cursors.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
-        changes.push(Change { offset, position, is_group });
+        changes.push(Change { offset, position, moved, is_group });
         table.pending.push_back((offset, key));
     }
 
@@ -139,7 +186,11 @@ impl<L: PinnedLog> RetentionPins<L> {
                 moved.extend(entry::channel_of(&key));
             }
         }
-        for name in moved.iter().flat_map(|channel| table.waiting_for(channel)).collect::<Vec<_>>() {
+        let affected: Vec<ChannelName> = match std::mem::take(&mut table.has_lost_pattern) {
+            true => table.waiting.keys().cloned().collect(),
+            false => moved.iter().flat_map(|channel| table.waiting_for(channel)).collect(),
+        };
+        for name in affected {
             let Some(waits) = table.waiting.remove(&name) else { continue };
             match waits.log.upgrade() {
                 Some(log) if table.is_pinned(&log, waits.before, waits.is_queue) => {
@@ -161,9 +212,14 @@ impl<L: PinnedLog> RetentionPins<L> {
         locked(&self.0).waiting.remove(name);
     }
 
+    /// The last sign of the readers that need records of `log` before `before`. `None` if there is none.
+    pub(super) fn last_heard(&self, log: &L, before: Offset, is_queue: bool) -> Option<Timestamp> {
+        locked(&self.0).needs(log, before, is_queue).max()
+    }
+
     /// Returns true if a cursor pins records of `log` before `before`. If so, the log is trimmed once none does. All records of a queue
     /// are pinned until it has a group.
-    pub(crate) fn is_pinned(&self, log: &Arc<L>, before: Offset, is_queue: bool) -> bool {
+    pub(super) fn is_pinned(&self, log: &Arc<L>, before: Offset, is_queue: bool) -> bool {
         let mut table = locked(&self.0);
         let is_pinned = table.is_pinned(log, before, is_queue);
         if is_pinned {

@@ -9,9 +9,7 @@
 //! The age of a segment is the time that passed since its last record was sent, also if the clock was changed since: see
 //! [`log_clock`](super::log_clock).
 //!
-//! Segments that cursors pin stay, up to a configured size. They do not stay where
-//! records are removed to make space for new ones ([`WhenFull::TrimOldest`](crate::WhenFull)), nor where they are truncated.
-//! A queue keeps its unfinished jobs in all cases but the last.
+//! Each removal asks the [gate](super::gate) whether the records are still needed.
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +17,7 @@ use std::time::Duration;
 
 use netchan_proto::{Offset, Timestamp};
 
+use super::gate::Cause;
 use super::handle::LogCore;
 use super::segment::Segment;
 use super::state::SpaceLimit;
@@ -64,16 +63,21 @@ impl LogCore {
         }
         let expired = max_age.map(|age| self.time_since(now.plus_nanos(nanos(age).saturating_neg())));
         let mut first_expired = None;
-        let removed = self.remove_while(retention, needs_bytes, retention.hold_cursors, |oldest| {
-            let newest =
-                expired.and_then(|time| self.newest_before(oldest.later).filter(|newest| *newest < time));
-            first_expired = first_expired.or(newest);
-            !has_limit || newest.is_some()
+        let removed = self.remove_while(
+            retention,
+            needs_bytes,
+            |bytes| Cause::Limit { bytes },
+            |oldest| {
+                let newest =
+                    expired.and_then(|time| self.newest_before(oldest.later).filter(|newest| *newest < time));
+                first_expired = first_expired.or(newest);
+                !has_limit || newest.is_some()
                 || retention.max_bytes.is_some_and(|max| oldest.bytes_left >= max)
                 || retention.max_records.is_some_and(|max| oldest.records_left >= max)
                 // Not until the volume has that much free: others may take the space, and readers keep removed files open.
                 || oldest.removed < missing && !oldest.is_evicted
-        });
+            },
+        );
         if let (1.., Some(age), Some(newest)) = (removed, max_age, first_expired) {
             self.tell_overdue(*age, now, newest);
         }
@@ -100,8 +104,7 @@ impl LogCore {
             (state.first(), Offset(state.durable.min(state.visible()).0.saturating_sub(keep)))
         };
         // A log that is too large for its cursors loses whole segments, and no more than it has to.
-        let is_held = retention.hold_cursors.is_some() && self.is_pinned(retention, start);
-        if start <= first || is_held {
+        if start <= first || !self.may_remove(retention, start, Cause::Limit { bytes: 0 }) {
             return;
         }
         if let Err(error) = self.begin_at(options, start) {
@@ -112,22 +115,25 @@ impl LogCore {
     /// Removes the oldest segments until `missing` bytes are free, as far as the settings allow. Says whether any was removed.
     pub(super) fn trim_for_space(&self, retention: &Retention, limit: SpaceLimit, missing: u64) -> bool {
         let helps = |oldest: &Candidate<'_>| !oldest.is_evicted || matches!(limit, SpaceLimit::Channel(_));
-        let max_pinned = retention.hold_cursors.filter(|_| retention.is_queue());
-        let count = self
-            .remove_while(retention, true, max_pinned, |oldest| oldest.removed < missing && helps(oldest));
+        let count = self.remove_while(
+            retention,
+            true,
+            |_| Cause::Room,
+            |oldest| oldest.removed < missing && helps(oldest),
+        );
         if count > 0 {
             tracing::info!(channel = %self.name, segments = count, missing, "removed the oldest records to make space");
         }
         count > 0
     }
 
-    /// Removes the oldest closed segments as long as `is_unwanted` says so, the settings' minimum is kept, and no cursor pins them. Pins
-    /// count while the log has at most `max_pinned` bytes. Returns how many were removed.
+    /// Removes the oldest closed segments as long as `is_unwanted` says so, the settings' minimum is kept, and the gate
+    /// agrees. `cause` gets the size of the log. Returns how many were removed.
     fn remove_while(
         &self,
         retention: &Retention,
         needs_bytes: bool,
-        max_pinned: Option<u64>,
+        cause: impl Fn(u64) -> Cause<'static>,
         mut is_unwanted: impl FnMut(&Candidate<'_>) -> bool,
     ) -> usize {
         let (segments, first, visible, active) = {
@@ -135,7 +141,7 @@ impl LogCore {
             (state.segments.clone(), state.first(), state.visible(), state.visible_pos)
         };
         let Some((_, closed)) = segments.split_last() else { return 0 };
-        let needs_bytes = needs_bytes || retention.keep_bytes.is_some() || max_pinned.is_some();
+        let needs_bytes = needs_bytes || retention.keep_bytes.is_some() || retention.hold_cursors.is_some();
         let len = |segment: &Segment| segment.closed_len(&*self.env.disk).unwrap_or(0);
         let mut bytes = if needs_bytes { self.bytes_of(closed).saturating_add(active) } else { 0 };
         let mut removed = 0;
@@ -156,17 +162,8 @@ impl LogCore {
             if !keeps_minimum || !is_unwanted(&candidate) {
                 return at;
             }
-            if let (Some(max_pinned), Some(next)) = (max_pinned, later.first())
-                && self.is_pinned(retention, next.base)
-            {
-                if bytes <= max_pinned {
-                    tracing::debug!(channel = %self.name, before = next.base.0, bytes, "kept for cursors");
-                    return at;
-                }
-                tracing::warn!(
-                    channel = %self.name, before = next.base.0, bytes, max = max_pinned,
-                    "removing records that cursors have not reached: the channel is too large to keep them"
-                );
+            if later.first().is_some_and(|next| !self.may_remove(retention, next.base, cause(bytes))) {
+                return at;
             }
             if !self.remove_oldest(oldest) {
                 return at;
@@ -175,11 +172,6 @@ impl LogCore {
             removed += len;
         }
         closed.len()
-    }
-
-    /// Whether cursors pin records before `before`. If so, the log is trimmed again once they do not.
-    fn is_pinned(&self, retention: &Retention, before: Offset) -> bool {
-        self.this.upgrade().is_some_and(|this| self.env.pins.is_pinned(&this, before, retention.is_queue()))
     }
 
     /// The time of the last record before the segments `later`.

@@ -77,8 +77,12 @@ impl CursorIndex {
         self.orphans.len()
     }
 
+    pub(crate) fn has_channel(&self, channel: &ChannelName) -> bool {
+        self.channels.contains_key(channel)
+    }
+
     pub(crate) fn has_room_in(&self, channel: &ChannelName) -> bool {
-        self.living < self.limit || !self.channels.contains_key(channel)
+        self.living < self.limit || !self.has_channel(channel)
     }
 
     pub(crate) fn most_in_a_channel(&self) -> usize {
@@ -140,10 +144,14 @@ impl Values<'_> {
         dropped.into_iter().chain(kept).min().filter(|_| is_hidden)
     }
 
+    /// The number of cursors with this name, orphans included.
+    pub(crate) fn cursors_named(&self, name: &CursorName) -> usize {
+        self.cursor_index().names.get(name).map_or(0, |(count, _)| *count)
+    }
+
     /// The change that lets a name start anew when its last cursor is deleted on request.
     pub(crate) fn forget_first_use(&self, name: &CursorName) -> Option<Change> {
-        let is_last = matches!(self.cursor_index().names.get(name), Some((1, _)));
-        self.stored_first_use(name).filter(|_| is_last).map(|_| (FirstUse::key(name), None))
+        self.stored_first_use(name).map(|_| (FirstUse::key(name), None))
     }
 
     /// The changes that drop one orphan or one first use, if there are too many.

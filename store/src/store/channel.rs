@@ -1,4 +1,4 @@
-//! The channels of a store: creates, opens and deletes their logs.
+//! The channels of a store: creates and opens their logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,12 +8,11 @@ use std::task::Waker;
 use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Partitions, Settings};
 
 use super::creation_order::CreationOrder;
-use super::lifetime::{Expiry, Uses};
+use super::lifetime::{Expiry, Held, Uses};
 use super::{Store, directory};
 use crate::disk::Disk;
 use crate::log::{CloseNote, IdleLog, Log, Past, Reading, size_limits};
 use crate::meta::{self, Meta};
-use crate::state_log::notes;
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError};
 
@@ -51,6 +50,8 @@ pub(super) struct Slot {
     /// Reports a change of the open log to the watchers.
     pub(super) reporter: Option<Waker>,
     pub(super) expiry: Option<Box<Expiry>>,
+    /// Set once its idle time was over while it had needed records.
+    pub(super) held: Option<Box<Held>>,
     /// The open log was asked for again since its last deadline.
     pub(super) was_used: bool,
     /// Somebody has got the log. An opening for retention does not count, so the first caller still sets the options.
@@ -87,6 +88,7 @@ impl Channel {
                 listed: None,
                 reporter: None,
                 expiry: expiry.map(Box::new),
+                held: None,
                 was_used: false,
                 was_returned: false,
                 is_deleted: false,
@@ -340,58 +342,5 @@ impl Store {
         drop(channels);
         self.0.changes.note(&meta.name);
         waiting.into_iter().chain(watching).for_each(Waker::wake);
-    }
-
-    /// Deletes a channel with its files and notes. A channel that is created with the same name later has another identity. Blocks on the disk.
-    ///
-    /// # Errors
-    /// [`StoreError::NoChannel`]; [`StoreError::Io`]: the channel may exist again when the store is next opened. If it may be gone by
-    /// then, it counts as deleted until then, and the next attempt to open or create it finishes the deletion.
-    pub fn delete(&self, name: &ChannelName) -> Result<(), StoreError> {
-        let no_channel = || StoreError::NoChannel { name: name.clone() };
-        let channel = locked(&self.0.channels).by_name.get(name).cloned().ok_or_else(no_channel)?;
-        let mut slot = locked(&channel.slot);
-        if slot.is_deleted || !channel.exists() {
-            return Err(no_channel());
-        }
-        if self.0.is_closed.load(Ordering::Acquire) {
-            return Err(StoreError::Closed);
-        }
-        if self.0.env.is_read_only {
-            return Err(meta::read_only(&directory::path(slot.meta.id)));
-        }
-        self.delete_slot(&channel, &mut slot)
-    }
-
-    pub(super) fn delete_slot(&self, channel: &Channel, slot: &mut Slot) -> Result<(), StoreError> {
-        if let Some(log) = slot.log.take() {
-            log.0.begin_delete();
-        }
-        let (disk, id, name) = (&*self.0.env.disk, slot.meta.id, &slot.meta.name);
-        directory::delete(disk, id, &self.0.entries)
-            .inspect_err(|_| slot.must_delete = directory::is_moved(disk, id))?;
-        tracing::info!(channel = %name, %id, "deleted a channel");
-        slot.is_deleted = true;
-        channel.exists.store(false, Ordering::Release);
-        // These go by the name, so they come before it is free for another channel.
-        self.0.state.set_channel(name, false);
-        self.0.env.pins.forget(name);
-        self.0.env.committer.remove_deadline(name);
-        let mut channels = locked(&self.0.channels);
-        channels.by_name.remove(name);
-        channels.created.remove(id);
-        drop(channels);
-        self.0.changes.note(name);
-        let prefixes = [super::close_note_key(id), notes::prefix(id)];
-        // Any change also drops the orphans that are too many now.
-        let removed = self.0.state.change(|values| {
-            let entries = prefixes.iter().flat_map(|prefix| values.scan_after(prefix, None));
-            Ok::<_, StoreError>(((), entries.map(|(key, _)| (key.to_vec(), None)).collect()))
-        });
-        if let Err(error) = removed {
-            // The note of a log that does not exist is never read.
-            tracing::debug!(channel = %name, %error, "cannot remove the note of a deleted channel");
-        }
-        Ok(())
     }
 }

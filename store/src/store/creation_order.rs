@@ -6,6 +6,8 @@ use std::task::Waker;
 use netchan_proto::limits::WATCH_NAMES;
 use netchan_proto::{ChannelName, LogId};
 
+use crate::table_sizes::table_sizes;
+
 /// Channels in the order of their creation, as returned by [`Store::created_after`](super::Store::created_after).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreatedChannels {
@@ -31,6 +33,10 @@ pub(super) struct CreationOrder {
     /// Wakers by their tickets.
     waiting: BTreeMap<u64, Waker>,
     tickets: u64,
+    /// The names of the last deleted channels, and the number of those before them. Each time that it is full it is emptied, and all
+    /// receivers are told to ask: one that never did would fall off the end of the store's list.
+    deleted: Vec<ChannelName>,
+    deleted_before: u64,
 }
 
 impl FromIterator<(ChannelName, LogId)> for CreationOrder {
@@ -56,10 +62,21 @@ impl CreationOrder {
         self.numbers.insert(id, self.last);
     }
 
-    pub(super) fn remove(&mut self, id: LogId) {
-        if let Some(number) = self.numbers.remove(&id) {
-            self.channels.remove(&number);
+    /// Removes a deleted channel. Returns the wakers of the waiting tasks, to be woken without the lock.
+    pub(super) fn remove(&mut self, id: LogId) -> impl Iterator<Item = Waker> + use<> {
+        let removed = self.numbers.remove(&id).and_then(|number| self.channels.remove(&number));
+        self.deleted.extend(removed.map(|(name, _)| name));
+        if self.deleted.len() >= table_sizes().deletions / 4 {
+            self.deleted_before += std::mem::take(&mut self.deleted).len() as u64;
         }
+        std::mem::take(&mut self.waiting).into_values()
+    }
+
+    /// See [`Store::has_deleted`](super::Store::has_deleted).
+    pub(super) fn has_deleted(&self, seen: &mut u64, matches: impl Fn(&ChannelName) -> bool) -> bool {
+        let seen = std::mem::replace(seen, self.deleted_before + self.deleted.len() as u64);
+        let known = seen.checked_sub(self.deleted_before).and_then(|known| usize::try_from(known).ok());
+        known.is_none_or(|known| self.deleted.iter().skip(known).any(matches))
     }
 
     /// See [`Store::created_after`](super::Store::created_after). Also returns the waker that this one replaces, to be dropped without

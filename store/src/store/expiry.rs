@@ -10,10 +10,12 @@ use netchan_proto::{ChannelName, LogId, Settings};
 
 use super::Store;
 use super::channel::{Channel, Slot};
-use super::lifetime::{Expiry, IN_USE};
+use super::lifetime::{Expiry, Held, IN_USE};
 use crate::StoreError;
-use crate::log::Reading;
+use crate::log::gate::Cause;
+use crate::log::{Log, Reading};
 use crate::sync::locked;
+use crate::table_sizes::table_sizes;
 
 /// The stored time of the last use is this much later, so that the jitter between two clocks causes no writes.
 const MARGIN: i64 = 100_000_000;
@@ -42,6 +44,7 @@ impl Store {
         {
             let mut slot = locked(&channel.slot);
             locked(&channel.uses).readers += 1;
+            slot.held = None;
             self.save_use(&channel, &mut slot);
         }
         Some(ChannelUse { store: self.clone(), channel })
@@ -54,7 +57,7 @@ impl Store {
         self.channel(name).and_then(of).unwrap_or_default()
     }
 
-    /// Durably changes the settings of [expiry](Settings::expire_idle) among `changes`. That counts as a use. Once the store is opened
+    /// Durably changes the settings of [expiry](Settings::expire_idle) among `changes`. A new value counts as a use. Once the store is opened
     /// again, they apply only after [`apply_time_limits`](Self::apply_time_limits). Blocks on the disk.
     ///
     /// # Errors
@@ -66,7 +69,15 @@ impl Store {
         if slot.is_deleted {
             return Err(no_channel());
         }
-        self.set_expiry(&channel, &mut slot, changes)?;
+        // A job that sets the same value every day must not keep the channel for ever.
+        let is_same = |old: &Expiry| Expiry::new(changes, Some(old), old.used).settings == old.settings;
+        match slot.expiry.as_deref_mut() {
+            Some(old) if is_same(old) => {
+                old.is_own = true;
+                self.hasten_deadline(&channel, &slot);
+            }
+            _ => self.set_expiry(&channel, &mut slot, changes)?,
+        }
         self.0.state.sync()
     }
 
@@ -168,10 +179,14 @@ impl Store {
             .as_deref()
             .filter(|expiry| expiry.is_own || self.0.applies_time_limits.load(Ordering::Relaxed))?;
         let date = expiry.settings.expires_at().map(|at| at.since(self.0.env.options.clock.now()));
-        let idle = expiry
-            .settings
-            .expires_idle()
-            .map(|idle| idle.saturating_sub(self.unused_for(channel, slot, expiry)));
+        let idle = expiry.settings.expires_idle().map(|idle| {
+            let options = &self.0.env.options;
+            // Each look opens the log, so a channel that is held is looked at about as often as it could expire.
+            let pause = idle.min(table_sizes().grace).max(options.idle_after);
+            let held =
+                slot.held.as_ref().map(|held| pause.saturating_sub(held.asked.elapsed(&*options.clock)));
+            idle.saturating_sub(self.unused_for(channel, slot, expiry)).max(held.unwrap_or_default())
+        });
         date.into_iter().chain(idle).min()
     }
 
@@ -202,11 +217,24 @@ impl Store {
             let log = slot.log.clone().map_or_else(|| self.load_for_upkeep(slot), Ok)?;
             let end = log.queued();
             // A sender may append at any moment, and then the channel is not idle.
-            if !(is_due(slot) && log.0.refuse_after(end)) {
+            if !(is_due(slot) && self.may_expire(channel, slot, &log) && log.0.refuse_after(end)) {
                 return Ok(());
             }
         }
         tracing::info!(channel = %slot.meta.name, "the channel has expired");
         self.delete_slot(channel, slot)
+    }
+
+    /// Asks the gate whether an idle channel may go with its records.
+    fn may_expire(&self, channel: &Channel, slot: &mut Slot, log: &Log) -> bool {
+        let unused = slot.expiry.as_deref().map(|expiry| self.unused_for(channel, slot, expiry));
+        let mut grace = slot.held.take().map(|held| held.grace).unwrap_or_default();
+        let (retention, end) = (log.0.current_meta().options.retention, log.visible());
+        let cause = Cause::Idle { unused: unused.unwrap_or_default(), grace: &mut grace };
+        if log.first() >= end || log.0.may_remove(&retention, end, cause) {
+            return true;
+        }
+        slot.held = Some(Box::new(Held { asked: self.reading(), grace }));
+        false
     }
 }

@@ -7,6 +7,7 @@ use netchan_proto::{LogId, Settings, Timestamp};
 
 use crate::clock::Clock;
 use crate::log::Reading;
+use crate::log::gate::Grace;
 use crate::state_log::notes;
 
 /// Stands for the last use while a channel is read. After a restart, its idle time then begins anew.
@@ -65,6 +66,13 @@ impl Expiry {
         // If the clock was set since, the shorter of the two times counts.
         clock.now().since(self.used).clamp(since, since.saturating_add(before))
     }
+}
+
+/// An idle channel that stays because its records are needed.
+pub(super) struct Held {
+    /// When the gate was last asked.
+    pub(super) asked: Reading,
+    pub(super) grace: Grace,
 }
 
 /// The uses of a channel since the store was opened.

@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `directory`, `identity`, `shared_sync` | the files and directories, the identities in them, and their syncs |
 //! | `creation_order` | channels in the order of their creation |
-//! | `channel`, `partitions` | creates, opens and deletes channels |
+//! | `channel`, `partitions`, `deletion` | creates, opens and deletes channels |
 //! | `upkeep` | closes idle logs, and opens others for retention by age |
 //! | `expiry`, `lifetime` | deletes channels whose time is over |
 //! | `ends`, `changes` | reports the channels whose ends have moved |
@@ -23,14 +23,15 @@
 //! | `ahead` | channels whose times are ahead of the clock, read beside a store |
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
 use std::task::Waker;
 use std::time::Duration;
 
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
 use crate::counters::Counters;
+use crate::cursors::patterns::Graces;
 use crate::disk::{Disk, DiskLock};
 use crate::link::{Link, LinkedDisk, Tracker};
 use crate::log::cache::LogCache;
@@ -47,6 +48,7 @@ pub(crate) mod ahead;
 mod changes;
 mod channel;
 mod creation_order;
+mod deletion;
 pub(crate) mod directory;
 mod ends;
 mod expiry;
@@ -100,6 +102,10 @@ struct Inner {
     changes: Arc<ChangeOrder>,
     /// Syncs the directory `channels`.
     entries: SharedSync,
+    /// Each deletion holds it for reading, after its channel's slot.
+    deleting: RwLock<()>,
+    /// When the pattern cursors were last looked at, and how long they have been overdue.
+    silent_patterns: Mutex<(Reading, Graces)>,
     applies_time_limits: AtomicBool,
     identities: Mutex<Identities>,
     is_closed: AtomicBool,
@@ -212,12 +218,15 @@ impl Store {
             channels: Mutex::new(Channels { by_name, created, ..Channels::default() }),
             changes: Arc::default(),
             entries: SharedSync::default(),
+            deleting: RwLock::default(),
+            silent_patterns: Mutex::new((opened, Graces::new())),
             applies_time_limits: AtomicBool::new(false),
             identities: Mutex::new(identities),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),
         }));
         if !is_read_only && !renews {
+            store.undo_deletions();
             store.start_upkeep();
         }
         Ok(store)

@@ -12,7 +12,7 @@ use super::channel::{Channel, Slot};
 use super::lifetime::IN_USE;
 use super::{Store, close_note_key};
 use crate::StoreError;
-use crate::log::Log;
+use crate::log::{Log, Reading};
 use crate::sync::locked;
 
 /// An idle log that cannot be closed is looked at again after this many idle times.
@@ -86,8 +86,23 @@ impl Store {
             }
         }
         drop(slot);
+        self.end_silent_holds();
         if let Err(error) = self.0.state.compact_if_due() {
             tracing::debug!(%error, "cannot compact the state log");
+        }
+    }
+
+    /// It needs no timer of its own: a hold matters only to a log that is open or will expire, and those have deadlines.
+    fn end_silent_holds(&self) {
+        let options = &self.0.env.options;
+        let Ok(mut silent) = self.0.silent_patterns.try_lock() else { return };
+        let (looked, graces) = &mut *silent;
+        if looked.elapsed(&*options.clock) < options.idle_after {
+            return;
+        }
+        *looked = Reading::new(&*options.clock);
+        if let Err(error) = self.0.cursors.end_silent_holds(graces, &*options.clock) {
+            tracing::debug!(%error, "cannot end the holds of silent cursors");
         }
     }
 

@@ -28,6 +28,7 @@ mod committer_threads;
 mod copies;
 mod crash;
 mod cursors;
+mod deletions;
 mod disk_format;
 mod full_disk;
 mod idle_logs;

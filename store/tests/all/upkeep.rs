@@ -2,6 +2,7 @@
 
 mod ends;
 mod expiry;
+mod needed;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -9,7 +9,7 @@ use netchan_proto::{LogId, Offset, ProducerId};
 use super::form::{BINDING, LOG, form, frame};
 use super::pages::{Example, page, pages};
 
-/// NC-FRM-001, NC-FRM-002, NC-FRM-012, NC-TYP-001, NC-INV-002, NC-INV-003, NC-INV-004, NC-EXT-016, NC-TLS-011
+/// NC-FRM-001, NC-FRM-002, NC-FRM-012, NC-TYP-001, NC-INV-002, NC-INV-003, NC-INV-004, NC-EXT-016, NC-TLS-011, NC-REM-010
 #[test]
 fn examples_decode_to_their_captions() {
     let mut wrong = String::new();

@@ -459,6 +459,22 @@ fn cursors() -> BoxedStrategy<Message> {
             CursorSet { key, start, make }
         ))),
         key().prop_map(|value| Message::Request(Request::CursorDelete(value))),
+        (key(), 1..u64::MAX, any::<bool>(), offset()).prop_flat_map(|(key, place, is_given, end)| {
+            let (pattern, cursor) = (key.channel.as_str().parse::<Pattern>().unwrap(), key.cursor);
+            let new_place = if is_given { DeletionsPlace::After(place) } else { DeletionsPlace::Keep };
+            let asked =
+                Deletions::new(pattern.clone(), is_given.then(|| cursor.clone()), is_given.then_some(place));
+            let (mut page, mut deletion) =
+                (DeletionsReply::default(), Deletion::new(place, key.channel, LogId([1; 16])));
+            (deletion.end, page.next) = (is_given.then_some(end), place);
+            page.after = Some(place - 1).filter(|after| *after > 0);
+            page.deletions.extend(page.after.map(|_| deletion));
+            prop::sample::select(vec![
+                Message::Request(Request::PatternCursor(PatternCursor::new(pattern, cursor, new_place))),
+                Message::Request(Request::Deletions(asked)),
+                Message::Reply(Reply::Deletions(page)),
+            ])
+        }),
         info().prop_map(|value| Message::Reply(Reply::Cursor(value))),
         (prop::option::of(name()), prop::option::of(key()))
             .prop_map(|(channel, after)| Message::Request(Request::Cursors(Cursors { channel, after }))),

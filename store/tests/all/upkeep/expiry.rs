@@ -21,7 +21,8 @@ impl Scene {
         assert!(self.store.contains(&name("a")), "too early");
         self.pass(10);
         assert!(!self.store.contains(&name("a")), "too late");
-        assert_eq!(self.store.state().scan(b""), []);
+        let keys = self.store.state().scan(b"");
+        assert!(matches!(&keys[..], [(key, _)] if key.starts_with(b"deleted/")), "{keys:?}");
     }
 }
 
@@ -30,7 +31,10 @@ impl Scene {
 fn each_use_renews_the_idle_time_whatever_the_clock_is_set_to() {
     let uses: [fn(&Scene); 3] = [
         |scene| drop(scene.send("a", "x")),
-        |scene| scene.store.change_expiry(&name("a"), &Settings::default().expire_at(None)).unwrap(),
+        |scene| {
+            let date = scene.clocks.now().plus_nanos(1000 * HOUR * SECOND);
+            scene.store.change_expiry(&name("a"), &Settings::default().expire_at(Some(date))).unwrap();
+        },
         |scene| {
             let _reader = scene.store.begin_use(&name("a"));
             scene.pass(3 * HOUR);
@@ -45,6 +49,15 @@ fn each_use_renews_the_idle_time_whatever_the_clock_is_set_to() {
         scene.store.open_existing(&name("a")).unwrap().unwrap();
         scene.expires_in(HOUR / 2);
     }
+}
+
+// NC-DSK-142
+#[test]
+fn a_setting_that_is_repeated_is_no_use() {
+    let scene = Scene::expiring();
+    scene.pass(HOUR / 2);
+    scene.store.change_expiry(&name("a"), &idle_hour().expire_at(None)).unwrap();
+    scene.expires_in(HOUR / 2);
 }
 
 // NC-DSK-143
