@@ -43,7 +43,7 @@ pub enum ErrorKind {
     },
     /// The channel is sealed, and accepts no more records.
     Sealed,
-    /// The channel was deleted.
+    /// The channel was deleted, on request or by its expiry.
     Deleted,
     /// Another publisher uses the same producer id, and has taken over.
     Superseded,
@@ -143,6 +143,9 @@ pub enum ErrorKind {
     /// A node has ended for good, and had or may have had records that were not received. Reported once; receiving continues with the
     /// other nodes.
     Retired,
+    /// More channels were deleted while a receiver of [deletions](crate::PatternBuilder::report_deletions) was away than the node
+    /// remembers. Some may have had unread records. Reported once; receiving continues.
+    MissedDeletions,
 }
 
 impl ErrorKind {
@@ -161,6 +164,7 @@ impl ErrorKind {
                 | ErrorKind::Truncated { .. }
                 | ErrorKind::Decode { .. }
                 | ErrorKind::Retired
+                | ErrorKind::MissedDeletions
                 | ErrorKind::DiskFull
                 | ErrorKind::Full
                 | ErrorKind::Busy

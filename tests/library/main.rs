@@ -5,6 +5,7 @@
 mod borrowed;
 mod debug_output;
 mod defaults;
+mod deletions;
 mod error_facts;
 mod failures;
 mod fleets;

@@ -51,12 +51,17 @@ use crate::{error::ErrorKind, event::Event};
 pub struct PatternBuilder<Rt: Runtime> {
     source: Source<Rt, PatternOptions>,
     is_of_all: bool,
+    reports_deletions: bool,
 }
 
 impl<Rt: Runtime> PatternBuilder<Rt> {
     pub(crate) fn new(runtime: Arc<NodeRuntime<Rt>>, target: &str) -> PatternBuilder<Rt> {
         let what = parse_pattern(target).map(|(remote, pattern)| (remote, PatternOptions::new(pattern)));
-        PatternBuilder { source: Source::new(runtime, target, what), is_of_all: false }
+        PatternBuilder {
+            source: Source::new(runtime, target, what),
+            is_of_all: false,
+            reports_deletions: false,
+        }
     }
 
     /// Receives from all nodes of the cluster that have a matching channel, this machine included, while they come, go and return. A
@@ -143,6 +148,9 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// If another receiver takes the cursor of one channel, this receiver ends with
     /// [`ErrorKind::CursorTaken`] at its next commit there. When a channel was deleted and created again, its
     /// cursor moves to the new channel's first record.
+    ///
+    /// The node also stores the pattern with the name. [`Retention::hold_cursors`](netchan_store::Retention::hold_cursors) then keeps
+    /// a new channel from its first record, until this receiver has been away for 30 days.
     pub fn cursor(mut self, name: impl AsRef<str>) -> PatternBuilder<Rt> {
         self.source.trails = false;
         let source = self.source.try_set(|options| {
@@ -161,6 +169,39 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
         let mut builder = self.cursor(name);
         builder.source.trails = true;
         builder
+    }
+
+    /// Has `recv` report each channel that is deleted or expires: [`ErrorKind::Gap`] if it had records that were not received, and
+    /// then [`ErrorKind::Deleted`]. Both have its [name](Error::channel) and its [log](Error::log), and receiving continues. They come
+    /// after the channel's last record, and before any record of a new channel with its name.
+    ///
+    /// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
+    /// program was away, even those that it has never seen. A report comes again in the next run unless a commit or the saved positions
+    /// follow it. Any commit counts for all reports before it.
+    ///
+    /// A node remembers its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`]
+    /// once; compare what the program knows with [`Node::channels`](crate::Node::channels) then.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = netchan::Node::builder().in_memory().start().await?;
+    /// use netchan::ErrorKind;
+    ///
+    /// let open = || node.receiver_of("chat/*").cursor("search").report_deletions().open();
+    /// drop(open().await?);
+    ///
+    /// node.sender("chat/7").open().await?.append(["hello", "bye"]).await?;
+    /// node.delete("chat/7").await?;
+    ///
+    /// let mut chats = open().await?;
+    /// assert!(matches!(chats.recv().await.unwrap_err().kind(), ErrorKind::Gap { to, .. } if to.0 == 2));
+    /// assert_eq!(chats.recv().await.unwrap_err().kind(), ErrorKind::Deleted);
+    /// chats.commit_received().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn report_deletions(self) -> PatternBuilder<Rt> {
+        PatternBuilder { reports_deletions: true, ..self }
     }
 
     /// Returns the records of all channels ordered by [`Record::timestamp`], the time at which the log
@@ -226,12 +267,16 @@ impl<Rt: Handles> PatternBuilder<Rt> {
         let runtime = Arc::clone(&destination.runtime);
         let driver = if self.is_of_all {
             let roster = destination.roster(options.resume.is_some()).await?;
-            let core = HoldersCore::new(&runtime.node(), options).trailing(trailing);
+            let core = HoldersCore::new(&runtime.node(), options)
+                .trailing(trailing)
+                .reporting(self.reports_deletions);
             PatternDriver::All(Box::new(HoldersDriver::new(core, runtime, roster)))
         } else {
             let wish = partitioned_channel(&options).map_or(Wish::Node, Wish::Receive);
             let connector = destination.route(wish).await?.connector()?;
+            let saved = options.resume.clone().filter(|_| self.reports_deletions && options.cursor.is_none());
             let core = PatternCore::new(&runtime.node(), options).trailing(trailing);
+            let core = core.reporting(self.reports_deletions, saved.as_ref());
             PatternDriver::One(ClientDriver::new(core, runtime, connector))
         };
         Ok(PatternReceiver::settled(driver).await)

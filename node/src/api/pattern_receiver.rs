@@ -107,7 +107,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
 
     fn poll_recv_slow(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Error>> {
         loop {
-            if let Some(next) = self.try_next() {
+            if let Some(next) = self.return_next() {
                 return Poll::Ready(next);
             }
             ready!(self.driver().poll_step(cx));
@@ -158,6 +158,17 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
         Poll::Ready(Ok(Some(batch)))
     }
 
+    /// Like [`try_next`](Self::try_next), for what goes to the program at once. An error that follows a batch waits, and no commit may
+    /// pass the deletion in it.
+    fn return_next(&mut self) -> Option<Result<Option<Received>, Error>> {
+        let next = self.try_next()?;
+        let kind = next.as_ref().err().map(Error::kind);
+        if matches!(kind, Some(ErrorKind::Deleted | ErrorKind::MissedDeletions)) {
+            self.driver().confirm_report();
+        }
+        Some(next)
+    }
+
     fn try_next(&mut self) -> Option<Result<Option<Received>, Error>> {
         if self.pending_error.is_some() {
             return self.pending_error.take().map(Err);
@@ -188,7 +199,10 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// Continues reading at `start` in all channels, also after the end or an error. Channels that are created
     /// later are read as after [`PatternBuilder::from`].
     pub fn seek(&mut self, start: Start) {
-        (self.pending_error, self.failure, self.is_over) = (None, Failure::default(), false);
+        // A deletion concerns every start, and the next one waits until it is returned.
+        self.pending_error
+            .take_if(|error| !matches!(error.kind(), ErrorKind::Deleted | ErrorKind::MissedDeletions));
+        (self.failure, self.is_over) = (Failure::default(), false);
         self.driver().seek(start);
     }
 
@@ -258,7 +272,7 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
     /// # Errors
     /// [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] are returned once, and reading continues. An error
     /// that ends one channel is returned once, with its name, and the other channels continue; a deleted
-    /// channel is not an error. An error that ends all channels is returned again by every later call. A lost
+    /// channel is one only with [`report_deletions`](PatternBuilder::report_deletions). An error that ends all channels is returned again by every later call. A lost
     /// connection is not an error; the receiver reconnects, until
     /// [`give_up_after`](PatternBuilder::give_up_after) if that is set.
     ///
@@ -387,11 +401,11 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// # Errors
     /// [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] are returned once, and reading continues. An error
     /// that ends one channel is returned once, with its name, and the other channels continue; a deleted
-    /// channel is not an error. An error that ends all channels is returned again by every later call. A lost
+    /// channel is one only with [`report_deletions`](PatternBuilder::report_deletions). An error that ends all channels is returned again by every later call. A lost
     /// connection is not an error; the receiver reconnects, until
     /// [`give_up_after`](PatternBuilder::give_up_after) if that is set.
     pub fn recv(&mut self) -> Result<Option<Received>, Error> {
-        match self.try_next() {
+        match self.return_next() {
             Some(next) => next,
             None => blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv(cx))),
         }

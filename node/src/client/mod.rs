@@ -4,6 +4,7 @@
 //! All of it is driven as a [`Machine`](crate::Machine), without a runtime.
 
 pub(crate) mod chosen_log;
+pub(crate) mod deletion;
 mod failure;
 pub mod holders;
 pub mod jobs;

@@ -97,6 +97,10 @@ impl<Rt: Runtime> PatternDriver<Rt> {
         either!(self, driver => driver.machine.next(driver.now))
     }
 
+    pub(crate) fn confirm_report(&mut self) {
+        either!(self, driver => driver.machine.confirm_report(driver.now));
+    }
+
     pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize) {
         either!(self, driver => driver.machine.fill(batch, more, driver.now));
     }

@@ -25,6 +25,9 @@ pub enum ErrorCause {
     /// [`ErrorKind::Config`]: the node has lost records that it had acknowledged to a named producer, as after a restore. A new sender
     /// with that ID continues where they are missing.
     RecordsLost,
+    /// [`ErrorKind::Deleted`] as a [report](crate::PatternBuilder::report_deletions): the node cannot tell where the channel has ended,
+    /// so unread records may be gone without a [`Gap`](ErrorKind::Gap). It is of an earlier release, or was restored.
+    UnknownEnd,
 }
 
 impl ErrorCause {

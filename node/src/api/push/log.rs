@@ -40,7 +40,7 @@ impl<Rt: Runtime> Push<Rt> {
             Ok(Some(Reply::Description(found))) if found.log == log.id => found.content,
             Err(error) if !is_deleted(&error) => return Err(error),
             _ => {
-                self.report(deleted(log));
+                lock(&self.progress).set_missing(log);
                 return Ok(None);
             }
         };
@@ -83,13 +83,22 @@ impl<Rt: Runtime> Push<Rt> {
         Ok(is_there)
     }
 
-    async fn open_sender(&self, log: &LogInfo, content: Option<Content>) -> Result<Sender, Error> {
-        let name = format!("{}{}", self.prefix, log.name);
-        let name = ChannelName::new(&name).map_err(|error| Error::from(error).about(&name))?;
-        let to = Target { remote: self.hub.clone(), name: name.clone() };
-        let mut builder = SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string())
+    /// The sender of a channel's copy.
+    pub(super) fn sender_for(&self, channel: &ChannelName) -> Result<SenderBuilder<Rt>, Error> {
+        let to = Target { remote: self.hub.clone(), name: self.name_of_copy(channel)? };
+        let builder = SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string())
             .settings(self.options.settings.clone())
             .in_push(self.memory.clone());
+        Ok(self.options.patience.into_iter().fold(builder, SenderBuilder::give_up_after))
+    }
+
+    fn name_of_copy(&self, channel: &ChannelName) -> Result<ChannelName, Error> {
+        let name = format!("{}{channel}", self.prefix);
+        ChannelName::new(&name).map_err(|error| Error::from(error).about(&name))
+    }
+
+    async fn open_sender(&self, log: &LogInfo, content: Option<Content>) -> Result<Sender, Error> {
+        let (name, mut builder) = (self.name_of_copy(&log.name)?, self.sender_for(&log.name)?);
         if let Some(content) = content {
             builder = builder.sending(Wanted { content, trust: false });
         }
@@ -99,7 +108,6 @@ impl<Rt: Runtime> Push<Rt> {
         {
             builder = builder.of_partition(name, whole.partitions().ok_or(whole)?);
         }
-        let builder = self.options.patience.into_iter().fold(builder, SenderBuilder::give_up_after);
         Lane::open_sender(builder, log.id).await
     }
 
@@ -123,7 +131,7 @@ impl<Rt: Runtime> Push<Rt> {
                 Stop::Loss(error) => self.report(error),
                 Stop::Failed(error) if !is_deleted(&error) => return Err(error),
                 Stop::Failed(_) => {
-                    self.report(deleted(log));
+                    lock(&self.progress).set_missing(log);
                     break;
                 }
             }
@@ -202,8 +210,4 @@ pub(super) fn lost_at_hub(copy: &ChannelName) -> Error {
 
 pub(super) fn is_deleted(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Deleted | ErrorKind::OtherLog)
-}
-
-fn deleted(log: &LogInfo) -> Error {
-    Error::new(ErrorKind::Deleted, "it was deleted, with any records that were not pushed yet").of(&log.name)
 }

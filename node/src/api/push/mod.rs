@@ -1,6 +1,7 @@
 //! Pushes all channels that match a pattern to a hub. [`run`] decides which logs are copied now, and [`log`] runs the lane of one.
-//! [`progress`] keeps the cursors, and [`finished`] the logs that have ended.
+//! [`progress`] keeps the cursors, [`finished`] the logs that have ended, and [`deletions`] reports those that are gone.
 
+mod deletions;
 mod finished;
 mod log;
 mod progress;
@@ -95,7 +96,7 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     }
 
     /// Shows in a cursor of each channel how far its records are durable on the hub. [`Retention::hold_cursors`](netchan_store::Retention::hold_cursors) then keeps
-    /// the others, and [`Node::retire`](crate::Node::retire) can wait for them. The cursor does not decide where the push continues.
+    /// the others, in a new channel from its first record, and [`Node::retire`](crate::Node::retire) can wait for them. The cursor does not decide where the push continues.
     ///
     /// A channel whose copy was replaced by other records then stops with [`ErrorKind::Exists`], until that copy or the cursor is deleted.
     pub fn cursor(mut self, name: impl AsRef<str>) -> PushBuilder<Rt> {
@@ -117,7 +118,9 @@ impl<Rt: Runtime> PushBuilder<Rt> {
 
     /// Passes the errors after which the push goes on to `listener`, instead of logging them as warnings:
     ///
-    /// - [`ErrorKind::Gap`], [`ErrorKind::Truncated`] and [`ErrorKind::Deleted`] tell of records that the source no longer has.
+    /// - [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] tell of records that the source no longer has.
+    /// - [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come as for a [receiver](crate::PatternBuilder::report_deletions), after
+    ///   a gap for the records that the hub lacks. With a cursor, that includes the deletions since the last run.
     /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage, or while the hub is full.
     /// - The cause [`RecordsLost`](crate::ErrorCause::RecordsLost) tells that the hub has lost records. They are sent again.
     /// - [`ErrorKind::Exists`] may only warn that a new copy follows other records.

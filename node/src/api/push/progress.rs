@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use netchan_proto::wire::{CursorKey, CursorSet, Cursors, Reply, Request};
-use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Position, Start};
+use netchan_proto::{ChannelName, Instant, LogId, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use super::log::is_deleted;
@@ -13,10 +13,18 @@ use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
 use crate::wake::lock;
 
-/// The logs of the last list whose lanes have reached the hub.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
+    /// The logs whose lanes have reached the hub, until their deletion is reported.
     logs: BTreeMap<LogId, Pushed>,
+    /// The logs that are being copied, or wait for another attempt.
+    pub(super) running: BTreeSet<LogId>,
+    /// The logs that were found missing and are not reported yet. Those whose lanes had not ended before have their names.
+    missing: BTreeMap<LogId, Option<ChannelName>>,
+    /// The logs whose deletion was reported, as long as a list from before it may bring them back.
+    reported: BTreeSet<LogId>,
+    /// When to renew the pattern cursor.
+    pub(super) hold_due: Instant,
     /// The last change of a cursor has failed, and that was reported.
     is_failing: bool,
 }
@@ -57,8 +65,43 @@ impl Progress {
         }
     }
 
-    pub(super) fn retain(&mut self, listed: &BTreeSet<LogId>) {
-        self.logs.retain(|log, pushed| listed.contains(log) || pushed.trail.is_some());
+    pub(super) fn set_listed(&mut self, listed: &BTreeSet<LogId>) {
+        self.reported.retain(|log| listed.contains(log) || self.running.contains(log));
+        for log in self.logs.keys().filter(|log| !listed.contains(log) && !self.running.contains(log)) {
+            self.missing.entry(*log).or_default();
+        }
+    }
+
+    /// A lane has found that its log is gone.
+    pub(super) fn set_missing(&mut self, log: &LogInfo) {
+        if !self.reported.contains(&log.id) {
+            self.missing.insert(log.id, Some(log.name.clone()));
+        }
+    }
+
+    pub(super) fn set_reported(&mut self, log: LogId) {
+        self.logs.remove(&log);
+        self.missing.remove(&log);
+        self.reported.insert(log);
+    }
+
+    pub(super) fn has_missing(&self) -> bool {
+        self.missing.keys().any(|log| !self.is_running(*log))
+    }
+
+    /// The missing logs whose lanes have ended.
+    pub(super) fn missing(&self) -> BTreeMap<LogId, Option<ChannelName>> {
+        let ended = self.missing.iter().filter(|(log, _)| !self.is_running(**log));
+        ended.map(|(log, name)| (*log, name.clone())).collect()
+    }
+
+    pub(super) fn is_running(&self, log: LogId) -> bool {
+        self.running.contains(&log)
+    }
+
+    /// The offset up to which the hub has a log, if a lane of this run has found that out.
+    pub(super) fn pushed(&self, log: LogId) -> Option<Offset> {
+        self.logs.get(&log).map(|pushed| pushed.position().map_or(Offset::ZERO, |at| at.offset))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -30,9 +31,12 @@ const MAX_FOLLOWED: usize = 1024;
 const MAX_AT_ONCE: usize = 32;
 
 pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> {
+    // Both come before the first list, so that no channel falls between them and it.
+    push.renew_hold().await;
+    let mut reporter = push.first_deletions().await?;
     let listing: BoxFuture<_> = Box::pin(list(Arc::clone(&push), BTreeSet::new()));
     let mut copies = Copies {
-        push,
+        push: Arc::clone(&push),
         listing: Some(listing),
         known: BTreeSet::new(),
         waiting: VecDeque::new(),
@@ -40,7 +44,21 @@ pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> 
         finished: Finished::default(),
         failure: None,
     };
-    poll_fn(|cx| copies.poll(cx)).await
+    if push.options.follows {
+        let mut reporting = pin!(push.follow_deletions(reporter));
+        return poll_fn(|cx| {
+            let _ = reporting.as_mut().poll(cx);
+            copies.poll(cx)
+        })
+        .await;
+    }
+    let copied = poll_fn(|cx| copies.poll(cx)).await;
+    if copied.as_ref().is_err_and(|error| ends_all(&push, error)) {
+        return copied;
+    }
+    let fetched = push.fetch_deletions(&mut reporter).await;
+    push.report_fetched(&mut reporter).await;
+    copied.and_then(|records| fetched.map(|()| records))
 }
 
 /// A log that has ended and its sender, unless it was not copied at all.
@@ -53,7 +71,7 @@ struct Copies<Rt: Runtime> {
     /// The logs of the last list that wait, run or are done.
     known: BTreeSet<LogId>,
     waiting: VecDeque<LogInfo>,
-    running: Vec<BoxFuture<Copied>>,
+    running: Vec<(LogId, BoxFuture<Copied>)>,
     finished: Finished,
     /// The first error of a channel.
     failure: Option<Error>,
@@ -70,14 +88,16 @@ impl<Rt: Runtime> Copies<Rt> {
             while self.running.len() < most
                 && let Some(log) = self.waiting.pop_front()
             {
-                self.running.push(Box::pin(copy_again_and_again(Arc::clone(&self.push), log)));
+                lock(&self.push.progress).running.insert(log.id);
+                self.running.push((log.id, Box::pin(copy_again_and_again(Arc::clone(&self.push), log))));
             }
-            let Some(copy) = self.running.get_mut(index) else { break };
+            let Some((_, copy)) = self.running.get_mut(index) else { break };
             let Poll::Ready(copied) = copy.as_mut().poll(cx) else {
                 index += 1;
                 continue;
             };
-            drop(self.running.swap_remove(index));
+            let (log, _) = self.running.swap_remove(index);
+            lock(&self.push.progress).running.remove(&log);
             match copied {
                 Err(error) if ends_all(&self.push, &error) => return Poll::Ready(Err(error)),
                 Err(error) if self.failure.is_some() => self.push.report(error),
@@ -93,8 +113,12 @@ impl<Rt: Runtime> Copies<Rt> {
     }
 
     /// Queues the new logs of a list, and asks for the next one.
-    fn add(&mut self, logs: Vec<LogInfo>) {
+    fn add(&mut self, mut logs: Vec<LogInfo>) {
+        let listed: BTreeSet<LogId> = logs.iter().map(|log| log.id).collect();
+        // The codec of a log is certain only with its first record.
+        logs.retain(|log| log.next > Offset::ZERO);
         let earlier = std::mem::replace(&mut self.known, logs.iter().map(|log| log.id).collect());
+        self.waiting.retain(|log| listed.contains(&log.id));
         let (push, before) = (Arc::clone(&self.push), self.waiting.len());
         self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id)));
         self.listing = None;
@@ -111,18 +135,18 @@ impl<Rt: Runtime> Copies<Rt> {
                 push.report(Error::new(ErrorKind::Full, text).of(&push.pattern));
             }
             self.waiting.extend(self.finished.take_due(&self.known, push.runtime.now()));
-            lock(&push.progress).retain(&self.known);
-            let known = self.known.clone();
+            lock(&push.progress).set_listed(&listed);
             self.listing = Some(Box::pin(async move {
                 push.runtime.pause(INTERVAL).await;
                 push.save_cursors().await;
-                list(push, known).await
+                push.renew_hold().await;
+                list(push, listed).await
             }));
         }
     }
 }
 
-/// Lists the logs to copy. New ones get their cursors at once, since their lanes may have to wait.
+/// Lists the matching logs. New ones get their cursors at once, even without a record: an older source has no pattern cursors.
 async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Result<Vec<LogInfo>, Error> {
     let names = Names::Prefix(Names::Pattern(push.pattern.clone()).prefix());
     let mut logs =
@@ -132,8 +156,6 @@ async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Resul
     if logs.is_empty() && !push.options.follows {
         return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
     }
-    // The codec of a log is certain only with its first record.
-    logs.retain(|log| log.next > Offset::ZERO);
     for log in logs.iter().filter(|log| !known.contains(&log.id)) {
         push.open_cursor(log).await;
     }

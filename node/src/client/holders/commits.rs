@@ -38,6 +38,9 @@ impl HoldersCore {
                 by_node.entry(*node).or_default().set(channel.clone(), *position);
             }
         }
+        for (node, place) in positions.places() {
+            by_node.entry(node).or_default().set_place(node, Some(place));
+        }
         let unread = logs
             .saved
             .entries()

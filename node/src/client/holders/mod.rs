@@ -27,7 +27,7 @@ pub use self::nodes::Listed;
 use self::nodes::Part;
 use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events, Source};
 use crate::machine::Machine;
 use crate::sync::Mutex;
@@ -42,6 +42,7 @@ pub struct HoldersCore {
     node: NodeCore,
     options: PatternOptions,
     trailing_cursor: Option<CursorName>,
+    reports_deletions: bool,
     /// It continues at the positions of an earlier run.
     resumes: bool,
     retirements: Arc<Retirements>,
@@ -83,12 +84,13 @@ impl HoldersCore {
     pub fn new(node: &NodeCore, mut options: PatternOptions) -> HoldersCore {
         let saved = options.resume.take().filter(|_| options.cursor.is_none());
         if let Some(saved) = &saved {
-            let is_first_run = saved.is_empty() && options.start != Start::ZERO;
+            let is_first_run = saved.is_of_first_run() && options.start != Start::ZERO;
             options.start = if is_first_run { Start::Earliest } else { Start::ZERO };
         }
         HoldersCore {
             node: node.clone(),
             trailing_cursor: None,
+            reports_deletions: false,
             resumes: saved.is_some(),
             retirements: Arc::default(),
             to_forget: BTreeMap::new(),
@@ -117,6 +119,16 @@ impl HoldersCore {
     /// Sets the cursor that commits move, and that does not decide where reading begins.
     pub(crate) fn trailing(self, trailing_cursor: Option<CursorName>) -> HoldersCore {
         HoldersCore { trailing_cursor, ..self }
+    }
+
+    /// Has it report deletions, if `reports_deletions` is true.
+    pub(crate) fn reporting(self, reports_deletions: bool) -> HoldersCore {
+        HoldersCore { reports_deletions, ..self }
+    }
+
+    /// See [`PatternCore::confirm_report`].
+    pub(crate) fn confirm_report(&mut self, now: Instant) {
+        self.machines().for_each(|(_, core)| core.confirm_report(now));
     }
 
     /// The machines to drive, each with its node. Close the byte stream of one that is no longer among them.
@@ -157,7 +169,7 @@ impl HoldersCore {
         *lock(&self.logs) = Logs::default();
         (self.options.start, self.start) = (start, Some(start));
         (self.is_closing, self.has_ended, self.failure) = (!self.options.follow, false, None);
-        self.errors.clear();
+        self.errors.retain(|error| matches!(error.kind(), ErrorKind::Deleted | ErrorKind::MissedDeletions));
         for index in 0..self.parts.len() {
             let mut core =
                 self.parts[index].core.take().unwrap_or_else(|| self.core_for(&self.parts[index].listed));

@@ -1,5 +1,6 @@
 //! The nodes that are read: they come, fail and return.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,6 +114,7 @@ impl Part {
         for (channel, position) in own.iter().chain(head) {
             positions.set_on(Some(self.listed.holder.clone()), channel.clone(), *position);
         }
+        own.places().for_each(|(node, place)| positions.set_place(node, Some(place)));
     }
 }
 
@@ -159,6 +161,7 @@ impl HoldersCore {
             self.report_unlisted();
         }
         self.forget_deleted_logs();
+        self.forget_places(nodes);
         self.tend(now);
     }
 
@@ -191,7 +194,9 @@ impl HoldersCore {
         let was_forgotten =
             (self.resumes || self.began.is_some()) && self.retirements.get(holder.node()).is_some();
         let core = PatternCore::of_holder(&self.node, options, holder, logs, was_forgotten);
-        Box::new(core.trailing(self.trailing_cursor.clone()))
+        let saved = &lock(&self.logs).saved;
+        let saved = Some(saved).filter(|saved| self.resumes || !saved.is_of_first_run());
+        Box::new(core.trailing(self.trailing_cursor.clone()).reporting(self.reports_deletions, saved))
     }
 
     /// Acts on what has happened to the connections.
@@ -329,6 +334,15 @@ impl HoldersCore {
 
     pub(super) fn patience_ends(&self) -> Option<Instant> {
         self.began.map(|began| began.plus(PATIENCE))
+    }
+
+    /// Drops the places of the nodes that are gone and have left no position, since short-lived nodes would add up.
+    fn forget_places(&mut self, nodes: &[Listed]) {
+        let saved = &mut lock(&self.logs).saved;
+        let holders =
+            saved.entries().filter_map(|(holder, ..)| holder).chain(nodes.iter().map(|it| &it.holder));
+        let known: BTreeSet<NodeId> = holders.map(Holder::node).collect();
+        saved.retain_places(|node| known.contains(&node));
     }
 
     fn forget_deleted_logs(&mut self) {

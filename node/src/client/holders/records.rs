@@ -115,7 +115,10 @@ impl HoldersCore {
                 return Some(received);
             }
             Next::Error(error) if core.has_ended() => self.on_failed(index, error, now),
-            Next::Error(error) => self.errors.push_back(error.of(&part.listed.holder)),
+            Next::Error(error) => {
+                self.may_have_matched = true;
+                self.errors.push_back(error.of(&part.listed.holder));
+            }
             Next::Over if !self.is_closing => {
                 self.is_closing = true;
                 self.machines().for_each(|(_, core)| core.set_end_time_over());

@@ -5,7 +5,7 @@ use netchan_proto::wire::{ChannelEnd, Ends, Watch, Watched};
 use netchan_proto::{ChannelName, Instant, LogId, Start};
 
 use super::state::{ChannelState, MatchingChannel};
-use super::{ChannelPositions, MAX_OPENS, PatternCore, Received};
+use super::{MAX_OPENS, PatternCore, Received};
 use crate::client::receiver::options::Next;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
@@ -44,6 +44,7 @@ impl PatternCore {
             let known = (self.channels.len() + watched.channels.len()).min(self.announced_slots());
             self.opens_left = (self.opens_left + 2 * watched.channels.len()).min(MAX_OPENS + 2 * known);
         }
+        self.next_round(); // the node sends this frame for a deletion too
         for created in watched.channels {
             self.on_announced(&ChannelEnd::new(created.name, created.log), now);
         }
@@ -55,6 +56,12 @@ impl PatternCore {
 
     pub(super) fn on_ends(&mut self, ends: &Ends, now: Instant) {
         self.opens_left = self.opens_left.saturating_add(2 * ends.channels.len());
+        let is_deleted = |end: &ChannelEnd| {
+            end.log == LogId::NONE || self.channels.get(&end.name).is_some_and(|known| known.log != end.log)
+        };
+        if ends.complete || ends.channels.is_empty() || ends.channels.iter().any(is_deleted) {
+            self.next_round();
+        }
         ends.channels.iter().for_each(|announced| self.on_announced(announced, now));
         self.max_active = self.max_active.min(self.announced_slots());
         self.after_announcements(ends.complete, now);
@@ -85,6 +92,7 @@ impl PatternCore {
             Some(ChannelState::Done(_)) => {}
             _ => return,
         }
+        self.note_gone(name, None);
         self.forget_channel(name);
     }
 
@@ -108,18 +116,26 @@ impl PatternCore {
         }
         if is_complete && !self.is_listed {
             self.is_listed = true;
-            self.options.resume = self.options.resume.take().map(|_| ChannelPositions::default());
-            if self.channels.is_empty() && !self.options.follow && self.share.is_none() {
-                let text = format!("no channel matches {}", self.options.pattern);
-                self.fail(Error::new(ErrorKind::NoChannel, text));
+            let saved = self.options.resume.as_mut().map(std::mem::take).unwrap_or_default();
+            for (name, position) in saved.iter() {
+                let is_gone = self.channels.get(name).is_none_or(|channel| channel.log != position.log);
+                if is_gone && self.options.pattern.matches(name) && self.options.selects(name) {
+                    self.note_saved_gone(name, *position);
+                }
             }
+            self.is_unmatched = self.channels.is_empty() && !self.options.follow && self.share.is_none();
         }
         self.open_queued(now);
         self.advance_commits(now);
     }
 
     fn on_created(&mut self, name: ChannelName, log: LogId, now: Instant) {
-        let later_start = self.later_start();
+        let (later_start, known) = (self.later_start(), self.channels.get(&name));
+        let is_resting = known.is_some_and(|known| !matches!(known.state, ChannelState::Active(_)));
+        let round = if known.is_some_and(|known| known.log == log) { 0 } else { self.next_round() };
+        if is_resting && round > 0 {
+            self.note_gone(&name, None);
+        }
         let start = match self.channels.get_mut(&name) {
             Some(channel) if channel.log == log => {
                 // Listed again, on another connection; or the log created in between is deleted.
@@ -131,7 +147,7 @@ impl PatternCore {
                 return;
             }
             Some(channel) => {
-                channel.log = log;
+                (channel.log, channel.round) = (log, round);
                 if matches!(channel.state, ChannelState::Queued(Start::Resume(_)) | ChannelState::Idle(_)) {
                     self.events.push(Event::Recreated { channel: name.clone() });
                 }
@@ -158,7 +174,8 @@ impl PatternCore {
             self.commits.moved.insert(name.clone());
         }
         let is_initial = !self.is_listed;
-        self.channels.insert(name, MatchingChannel { is_initial, ..MatchingChannel::queued(log, start) });
+        self.channels
+            .insert(name, MatchingChannel { is_initial, ..MatchingChannel::queued(log, start, round) });
     }
 
     /// After a complete list: forgets channels without a stream that were not listed, because they are deleted.
@@ -197,7 +214,10 @@ impl PatternCore {
                     Start::ZERO
                 }
                 // Programs pass no positions in their first run, which has missed nothing.
-                None if positions.is_empty() && !self.is_listed && self.options.start != Start::ZERO => {
+                None if positions.is_of_first_run()
+                    && !self.is_listed
+                    && self.options.start != Start::ZERO =>
+                {
                     Start::Earliest
                 }
                 None => Start::ZERO,

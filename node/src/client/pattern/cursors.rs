@@ -32,6 +32,8 @@ pub(super) struct CursorCommits {
     pub(super) deleted: BTreeSet<ChannelName>,
     /// Channels whose position may differ from their cursor.
     pub(super) moved: BTreeSet<ChannelName>,
+    /// The pattern cursor moves first. Otherwise a report could come again after a later log's records were committed.
+    pub(super) awaits_place: bool,
     /// To be committed.
     queue: VecDeque<(ChannelName, Position)>,
     /// Channels whose outcome was not taken yet, in the order of their commits.
@@ -63,12 +65,16 @@ impl CursorCommits {
     }
 
     pub(super) fn is_committing(&self) -> bool {
-        !self.queue.is_empty() || !self.unanswered.is_empty() || !self.without_cursor.is_empty()
+        self.awaits_place
+            || !self.queue.is_empty()
+            || !self.unanswered.is_empty()
+            || !self.without_cursor.is_empty()
     }
 
     /// Fails the commits that have no outcome yet.
     pub(super) fn abort(&mut self, error: &Error) {
         if self.is_committing() {
+            self.awaits_place = false;
             self.queue.clear();
             self.unanswered.clear();
             self.without_cursor.clear();
@@ -103,6 +109,11 @@ impl PatternCore {
     pub fn commit(&mut self, positions: &ChannelPositions, now: Instant) {
         self.commits.queue.clear();
         self.commits.error = None;
+        let place = self.place_in(positions);
+        if let Some(place) = place.filter(|_| self.moves_place(place)) {
+            self.commits.awaits_place = true;
+            self.store_place(place, now);
+        }
         let mut there = Vec::new();
         for (name, position) in positions.iter() {
             let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
@@ -120,6 +131,11 @@ impl PatternCore {
         }
         self.start_commits(now);
         self.advance_commits(now);
+    }
+
+    /// The place in the list of deletions that a commit of these positions stands for.
+    fn place_in(&self, positions: &ChannelPositions) -> Option<u64> {
+        positions.place_on(self.place_key()).or_else(|| self.reports.as_ref()?.place())
     }
 
     /// As [`commit`](Self::commit) with the current [`positions`](Self::positions), but it visits only the channels that have moved.
@@ -160,10 +176,11 @@ impl PatternCore {
 
     /// Whether the cursors are known to be at these positions.
     pub(crate) fn is_committed(&mut self, positions: &ChannelPositions) -> bool {
-        positions.iter().all(|(name, position)| {
-            let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
-            subscription.is_some_and(|subscription| subscription.is_committed(*position))
-        })
+        !self.moves_place(self.place_in(positions))
+            && positions.iter().all(|(name, position)| {
+                let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
+                subscription.is_some_and(|subscription| subscription.is_committed(*position))
+            })
     }
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
@@ -234,6 +251,7 @@ impl PatternCore {
         let mut unanswered = std::mem::take(&mut self.commits.unanswered);
         // Until the channels are listed, it is not known which were deleted.
         while (self.is_listed || !is_reading)
+            && !self.commits.awaits_place
             && unanswered.len() < MAX_COMMITS
             && let Some((name, position)) = self.commits.queue.pop_front()
         {

@@ -2,7 +2,7 @@
 
 use netchan_proto::conn::{ConnectionError, Event as Frame};
 use netchan_proto::limits::SLOT_TIME;
-use netchan_proto::wire::{ErrorFrame, StreamId};
+use netchan_proto::wire::{ErrorFrame, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogId, Start};
 
 use super::cursors::ends_all;
@@ -22,6 +22,7 @@ impl PatternCore {
             Some(Err(error)) => self.on_failure(&error, now),
             None => return false,
         }
+        self.advance_deletions(now);
         self.grant_shared();
         true
     }
@@ -33,11 +34,16 @@ impl PatternCore {
                 self.connections += 1;
                 (self.opens_left, self.max_active) = (MAX_OPENS, self.announced_slots());
                 self.grant_shared();
+                self.begin_hold(now);
                 if matches!(self.phase, Phase::Reading) {
+                    // This one is sent before the list of channels, so that a first run has every deletion after that list.
+                    self.next_round();
+                    self.advance_deletions(now);
                     self.begin_watching(now);
                     self.to_reopen = (0..self.slots.len()).collect();
                     self.open_queued(now);
                 }
+                self.advance_commits(now);
                 self.send_commits(now);
             }
             Frame::GoAway(go_away) => self.events.push(Event::GoingAway { drain: go_away.drain }),
@@ -52,7 +58,19 @@ impl PatternCore {
                 self.on_ends(&ends, now);
             }
             Frame::Reply(id, reply) if self.commits.is_search(id) => self.on_cursors(&reply, now),
-            Frame::StreamError(id, error) if self.watch == Some(id) || self.commits.is_search(id) => {
+            Frame::Reply(id, _) if self.hold.is_request(id) => self.on_hold_answer(None, now),
+            Frame::StreamError(id, error) if self.hold.is_request(id) => {
+                self.on_hold_answer(Some(&error), now)
+            }
+            Frame::Reply(id, Reply::Deletions(page)) if self.asks_for_deletions(id) => {
+                self.on_deletions(Some(page), now);
+            }
+            Frame::StreamError(id, error) if self.asks_for_deletions(id) && !is_retryable(&error) => {
+                self.on_deletions(None, now);
+            }
+            Frame::StreamError(id, error)
+                if self.watch == Some(id) || self.commits.is_search(id) || self.asks_for_deletions(id) =>
+            {
                 self.on_watch_error(&error, now);
             }
             frame => {
@@ -74,7 +92,34 @@ impl PatternCore {
         }
     }
 
+    fn asks_for_deletions(&self, id: StreamId) -> bool {
+        self.reports.as_ref().is_some_and(|reports| reports.is_request(id))
+    }
+
+    /// For a receiver that reports deletions: looks at the log in a frame before the subscription does. Returns true if it has ended the
+    /// channel, because the stream has opened a later log, whose records have to wait for the report.
+    fn meets_other_log(&mut self, slot: usize, frame: &Frame, now: Instant) -> bool {
+        let Some(active) = self.slots[slot].as_mut().filter(|_| self.reports.is_some()) else { return false };
+        let name = active.name.clone();
+        match (frame, self.channels.get_mut(&name)) {
+            (Frame::Opened(_, opened), Some(channel)) if channel.log != opened.log => {
+                channel.recreated.get_or_insert(opened.log);
+                active.subscription.receiver.close_stream(&mut self.reconnect);
+                self.end_channel(slot, true, now);
+                return true;
+            }
+            (Frame::Reply(_, Reply::Cursor(cursor)), _) if active.subscription.needs_cursor() => {
+                cursor.position.only().into_iter().for_each(|at| self.on_cursor_in(&name, at.log));
+            }
+            _ => {}
+        }
+        false
+    }
+
     pub(super) fn on_channel_frame(&mut self, slot: usize, frame: Frame, now: Instant) {
+        if self.meets_other_log(slot, &frame, now) {
+            return;
+        }
         let is_held = self.hold_stream(slot, &frame);
         let Some(channel) = &mut self.slots[slot] else { return };
         let is_progress = matches!(frame, Frame::Progress(..));
@@ -185,7 +230,7 @@ impl PatternCore {
         self.watch = None;
         self.commits.search = None;
         let why = Error::refusal(error.code, error.at, &error.text, &self.options.pattern);
-        if error.retryable || error.code.is_retryable() {
+        if is_retryable(error) {
             self.forget_streams();
             self.reconnect.restart(why, now);
         } else {
@@ -214,6 +259,8 @@ impl PatternCore {
     pub(super) fn forget_streams(&mut self) {
         (self.watch, self.is_listing) = (None, false);
         self.forget_commit_requests();
+        self.hold.forget_request();
+        self.reports.iter_mut().for_each(|reports| reports.forget_request());
         self.large_batch_slot = None;
         self.to_reopen.clear();
         for slot in 0..self.slots.len() {
@@ -224,6 +271,10 @@ impl PatternCore {
             self.reindex(slot);
         }
     }
+}
+
+fn is_retryable(error: &ErrorFrame) -> bool {
+    error.retryable || error.code.is_retryable()
 }
 
 /// The stream that a frame to a subscription is on.

@@ -16,12 +16,16 @@
 //! | `turns` | nodes that do not serve a stream for each channel |
 //! | `frames` | frames, and failures of streams and connections |
 //! | `cursors` | commits in several channels, and whether cursors were used before |
+//! | `hold` | the pattern cursor, which holds the channels that are not begun |
+//! | `deletions` | reports of deleted channels, in order with the records |
 //! | `merge` | records in the order of their times |
 //! | `share` | reading one node for a receiver of all holders |
 
 mod channels;
 mod cursors;
+mod deletions;
 mod frames;
+mod hold;
 mod idle;
 mod index;
 mod merge;
@@ -43,6 +47,8 @@ use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, CursorName, Instant, Partitions, Pattern, Position, Side, Start};
 
 use self::cursors::CursorCommits;
+use self::deletions::DeletionReports;
+use self::hold::Hold;
 use self::index::Index;
 pub use self::options::{MERGE_WINDOW, PatternOptions, Received};
 pub use self::positions::ChannelPositions;
@@ -135,6 +141,11 @@ pub struct PatternCore {
     has_reported_overflow: bool,
     commits: CursorCommits,
     trailing_cursor: Option<CursorName>,
+    hold: Hold,
+    /// Set if deletions are reported.
+    reports: Option<Box<DeletionReports>>,
+    /// No channel has matched, and it does not wait for one. That is an error, which follows the reports of deletions.
+    is_unmatched: bool,
     /// To be given out before anything else.
     pending: VecDeque<Next<Received>>,
     phase: Phase,
@@ -180,6 +191,9 @@ impl PatternCore {
             has_reported_overflow: false,
             commits: CursorCommits::default(),
             trailing_cursor: None,
+            hold: Hold::default(),
+            reports: None,
+            is_unmatched: false,
             pending: VecDeque::new(),
             phase: Phase::Reading,
             is_settled: false,
@@ -206,6 +220,9 @@ impl PatternCore {
                 }
                 Phase::Over => return Next::Over,
             }
+            if let Some(error) = self.next_report() {
+                return Next::Error(error);
+            }
             let next = match self.options.merge {
                 Some(window) => self.next_merged(window, now),
                 None => self.next_in_turn(now),
@@ -214,8 +231,12 @@ impl PatternCore {
                 return next;
             }
             self.take_turns(now);
+            self.advance_deletions(now);
+            if let Some(error) = self.next_report() {
+                return Next::Error(error);
+            }
             if self.is_done() {
-                self.finish();
+                self.end();
             } else if self.pending.is_empty() && !self.take_frame(now) {
                 debug_assert!(self.is_indexed());
                 self.grant_shared();
@@ -260,11 +281,18 @@ impl PatternCore {
             .channels
             .iter()
             .filter_map(|(name, channel)| Some((name.clone(), self.position_of(channel)?)));
-        let Some(mut positions) = self.options.resume.clone().filter(|positions| !positions.is_empty())
-        else {
-            return own.collect();
+        let mut positions = match self.options.resume.clone().filter(|positions| !positions.is_empty()) {
+            Some(mut positions) => {
+                own.for_each(|(name, position)| positions.set(name, position));
+                positions
+            }
+            None => own.collect(),
         };
-        own.for_each(|(name, position)| positions.set(name, position));
+        let reports = self.reports.as_deref();
+        for (name, position) in reports.into_iter().flat_map(DeletionReports::positions) {
+            positions.set(name.clone(), position);
+        }
+        positions.set_place(self.place_key(), reports.and_then(DeletionReports::place));
         positions
     }
 
@@ -298,7 +326,7 @@ impl PatternCore {
         self.queue.clear();
         self.pending.clear();
         (self.large_batch_slot, self.merge_deadline) = (None, None);
-        (self.is_listed, self.can_merge, self.has_overflowed) = (false, false, false);
+        (self.is_listed, self.can_merge, self.has_overflowed, self.is_unmatched) = Default::default();
         (self.options.start, self.options.resume) = (start, None);
         self.commits = CursorCommits::after_seek();
         self.phase = Phase::Reading;
@@ -328,7 +356,14 @@ impl PatternCore {
     pub fn is_settled(&self) -> bool {
         self.is_settled
             || !matches!(self.phase, Phase::Reading)
-            || (self.is_listed && self.index.unsettled == 0)
+            || (self.is_listed && self.index.unsettled == 0 && !self.hold.is_asking() && !self.awaits_round())
+    }
+
+    /// Returns true if the next channel is opened once the node has listed its deletions.
+    fn awaits_round(&self) -> bool {
+        let next = self.queue.front().and_then(|name| self.channels.get(name)).filter(|it| it.is_initial);
+        // Also without a channel, the first round gives the positions their place.
+        self.reports.as_ref().is_some_and(|reports| reports.delays(next.map_or(1, |channel| channel.round)))
     }
 
     /// The next record of the channel whose turn it is.
@@ -443,6 +478,16 @@ impl PatternCore {
             && self.queue.is_empty()
             && self.pending.is_empty()
             && self.commits.search.is_none()
+            && !self.hold.is_asking()
+            && self.reports.as_ref().is_none_or(|reports| reports.is_idle())
+    }
+
+    /// Ends once all is given out.
+    fn end(&mut self) {
+        if !self.is_unmatched {
+            return self.finish();
+        }
+        self.fail(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", self.options.pattern)));
     }
 
     /// Whether all selected partitions of one channel are sealed and received: no others will be created.
@@ -466,7 +511,7 @@ impl PatternCore {
 
     /// Whether the connection is still needed after the end, for commits.
     pub fn stays_connected(&self) -> bool {
-        self.options.cursor.is_some() || self.trailing_cursor.is_some()
+        self.cursor_name().is_some()
     }
 
     /// Whether [`next`](Self::next) has given the end, or the error that ended it.
@@ -500,6 +545,7 @@ impl Machine for PatternCore {
                 return;
             }
             self.end_channels_without_data(now);
+            self.advance_deletions(now);
         }
         waker.wake_by_ref();
     }
@@ -508,13 +554,17 @@ impl Machine for PatternCore {
         let next_turn = self.next_turn.filter(|_| self.reconnect.is_up());
         let end_checks = self.next_end_check().map(|(at, _)| at);
         let own = self.reconnect.deadline().into_iter().chain(next_turn).chain(self.merge_deadline);
-        own.chain(end_checks).min()
+        own.chain(end_checks).chain(self.hold.due).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
         self.merge_deadline.take_if(|at| *at <= now);
         self.check_end_times(now);
         self.take_turns(now);
+        if self.hold.due.is_some_and(|due| due <= now) {
+            self.renew_hold(now);
+        }
+        self.advance_deletions(now);
         match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),

@@ -2,15 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use netchan_proto::{ChannelName, Holder, LogId, Position};
+use netchan_proto::{ChannelName, Holder, LogId, NodeId, Position};
 
 /// Positions in several channels, to resume from. A receiver by pattern gives its own; a program can store them.
 ///
 /// Those of one node have one entry for each name. Those of [all holders](crate::PatternBuilder::all) have one for each log, with its node.
+///
+/// A receiver that [reports deletions](crate::PatternBuilder::report_deletions) adds its [place](Self::places) in each node's list of
+/// them. Serde keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChannelPositions(
     /// The key has the log if the entry has a holder, and else [`LogId::NONE`].
     BTreeMap<(ChannelName, LogId), (Position, Option<Holder>)>,
+    /// The places in the lists of deletions.
+    BTreeMap<NodeId, u64>,
 );
 
 impl ChannelPositions {
@@ -81,24 +86,57 @@ impl ChannelPositions {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// How far each node's deletions were reported. A receiver of a single node has [`NodeId::NONE`] for it. A program that stores the
+    /// entries one by one stores these too, to be told of channels that come and go while it is away.
+    pub fn places(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.1.iter().map(|(node, place)| (*node, *place))
+    }
+
+    /// Sets or removes one of the [`places`](Self::places).
+    pub fn set_place(&mut self, node: NodeId, place: Option<u64>) {
+        match place.filter(|place| *place > 0) {
+            Some(place) => self.1.insert(node, place),
+            None => self.1.remove(&node),
+        };
+    }
+
+    pub(crate) fn place_on(&self, node: NodeId) -> Option<u64> {
+        self.1.get(&node).copied()
+    }
+
+    pub(crate) fn retain_places(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.1.retain(|node, _| keep(*node));
+    }
+
+    /// Returns true if no receiver has left a trace in them.
+    pub(crate) fn is_of_first_run(&self) -> bool {
+        self.0.is_empty() && self.1.is_empty()
+    }
 }
 
 /// Positions on a single node: the last one of a name counts.
 impl FromIterator<(ChannelName, Position)> for ChannelPositions {
     fn from_iter<T: IntoIterator<Item = (ChannelName, Position)>>(positions: T) -> ChannelPositions {
         let entry = |(channel, position)| ((channel, LogId::NONE), (position, None));
-        ChannelPositions(positions.into_iter().map(entry).collect())
+        ChannelPositions(positions.into_iter().map(entry).collect(), BTreeMap::new())
     }
 }
 
-/// A map from channel names to positions. With a holder, the key is `CHANNEL#NODE#NAME`.
+/// A map from channel names to positions. With a holder, the key is `CHANNEL#NODE#NAME`. A place has the key `#NODE`, and is
+/// the offset of a position in no log.
 #[cfg(feature = "serde")]
 impl serde::Serialize for ChannelPositions {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.entries().map(|(holder, channel, position)| match holder {
-            Some(holder) => (format!("{channel}#{}#{}", holder.node(), holder.name()), position),
-            None => (channel.to_string(), position),
-        }))
+        let entries = self.entries().map(|(holder, channel, position)| match holder {
+            Some(holder) => (format!("{channel}#{}#{}", holder.node(), holder.name()), *position),
+            None => (channel.to_string(), *position),
+        });
+        let places = self.places().map(|(node, place)| {
+            let offset = netchan_proto::Offset(place);
+            (format!("#{node}"), Position { log: LogId::NONE, epoch: netchan_proto::Epoch(0), offset })
+        });
+        serializer.collect_map(entries.chain(places))
     }
 }
 
@@ -109,6 +147,10 @@ impl<'de> serde::Deserialize<'de> for ChannelPositions {
 
         let mut positions = ChannelPositions::default();
         for (key, position) in BTreeMap::<String, Position>::deserialize(deserializer)? {
+            if let Some(node) = key.strip_prefix('#') {
+                positions.set_place(node.parse().map_err(D::Error::custom)?, Some(position.offset.0));
+                continue;
+            }
             let mut parts = key.splitn(3, '#');
             let channel = ChannelName::new(parts.next().unwrap_or_default()).map_err(D::Error::custom)?;
             let node = parts.next().map(str::parse).transpose().map_err(D::Error::custom)?;

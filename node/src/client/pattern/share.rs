@@ -27,7 +27,7 @@ pub(crate) struct Logs {
 /// The part of one node in a receiver of all holders.
 #[derive(Debug)]
 pub(super) struct Share {
-    holder: Holder,
+    pub(super) holder: Holder,
     logs: Arc<Mutex<Logs>>,
     /// It does not list channels yet: where reading begins depends on the cursors of other nodes.
     pub(super) is_held: bool,
@@ -142,30 +142,40 @@ impl PatternCore {
     }
 
     /// Where reading continues in a log that an earlier receiver has read.
-    pub(super) fn shared_start(&self, channel: &ChannelName, log: LogId) -> Option<Start> {
+    pub(super) fn shared_start(&mut self, channel: &ChannelName, log: LogId) -> Option<Start> {
         let share = self.share.as_ref()?;
-        let saved = &mut lock(&share.logs).saved;
-        let position = saved.get_in(channel, log);
-        if position.is_none()
-            && let Some(old) = saved.get_on(Some(&share.holder), channel)
-        {
+        let old = {
+            let saved = &mut lock(&share.logs).saved;
+            if let Some(position) = saved.get_in(channel, log) {
+                return Some(Start::Resume(position));
+            }
+            let old = saved.get_on(Some(&share.holder), channel)?;
             saved.retain(|_, _, position| position.log != old.log);
-            self.events.push(Event::Recreated { channel: channel.clone() });
-        }
-        position.map(Start::Resume)
+            old
+        };
+        self.events.push(Event::Recreated { channel: channel.clone() });
+        self.note_saved_gone(channel, old);
+        None
     }
 
     /// After a complete list: the saved positions of this node are in use now, or their logs are deleted.
-    pub(super) fn forget_saved(&self) {
+    pub(super) fn forget_saved(&mut self) {
         let Some(share) = &self.share else { return };
-        let Logs { read_at, saved, .. } = &mut *lock(&share.logs);
-        saved.retain(|holder, channel, position| match read_at.get(&position.log) {
-            Some(node) => *node != share.holder.node(),
-            None if holder.map(Holder::node) == Some(share.holder.node()) => {
-                self.events.push(Event::Left { channel: channel.clone(), is_deleted: true });
-                false
-            }
-            None => true,
-        });
+        let mut deleted = Vec::new();
+        {
+            let Logs { read_at, saved, .. } = &mut *lock(&share.logs);
+            saved.retain(|holder, channel, position| match read_at.get(&position.log) {
+                Some(node) => *node != share.holder.node(),
+                None if holder.map(Holder::node) == Some(share.holder.node()) => {
+                    deleted.push((channel.clone(), *position));
+                    false
+                }
+                None => true,
+            });
+        }
+        for (channel, position) in deleted {
+            self.note_saved_gone(&channel, position);
+            self.events.push(Event::Left { channel, is_deleted: true });
+        }
     }
 }

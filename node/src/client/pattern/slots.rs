@@ -62,11 +62,18 @@ impl PatternCore {
         }
     }
 
+    /// Returns true if the deletion of the next channel's predecessor may still have to be reported.
+    fn awaits_reports(&self) -> bool {
+        let next = || self.queue.front().and_then(|name| self.channels.get(name));
+        self.reports.as_ref().is_some_and(|reports| next().is_some_and(|next| next.round > reports.done))
+    }
+
     /// Opens the streams of channels that have none, as fast as the node allows.
     pub(super) fn open_queued(&mut self, now: Instant) {
         self.reopen(now);
         let grows = self.windows_grow();
-        while self.active < self.max_active && self.may_open() && !self.awaits_end() {
+        while self.active < self.max_active && self.may_open() && !self.awaits_end() && !self.awaits_reports()
+        {
             let Some(name) = self.queue.pop_front() else { break };
             self.subscribe(&name);
             let Some(channel) = self.channels.get_mut(&name) else { continue };
@@ -165,7 +172,7 @@ impl PatternCore {
 
     /// A channel is over, or deleted.
     pub(super) fn end_channel(&mut self, slot: usize, is_deleted: bool, now: Instant) {
-        let Some(ActiveChannel { name, subscription, .. }) = self.free_slot(slot) else { return };
+        let Some(ActiveChannel { name, subscription, start, .. }) = self.free_slot(slot) else { return };
         self.is_end_time_over |= subscription.receiver.is_end_time_over();
         self.partitions =
             subscription.receiver.partitions().filter(|_| self.options.partitioned_channel().is_some());
@@ -174,13 +181,21 @@ impl PatternCore {
         } else {
             self.events.push(Event::Left { channel: name.clone(), is_deleted });
         }
+        let mut round = 0;
+        if is_deleted || self.channels.get(&name).is_some_and(|channel| channel.recreated.is_some()) {
+            self.note_gone(&name, Some((start, subscription.position())));
+            round = self.next_round();
+        }
         let later_start = self.later_start();
         if let Some(channel) = self.channels.get_mut(&name) {
             match channel.recreated.take() {
                 Some(log) => {
                     let (is_listed, end) = (channel.is_listed, channel.end);
-                    *channel =
-                        MatchingChannel { is_listed, end, ..MatchingChannel::queued(log, later_start) };
+                    *channel = MatchingChannel {
+                        is_listed,
+                        end,
+                        ..MatchingChannel::queued(log, later_start, round)
+                    };
                     self.queue.push_back(name);
                 }
                 None if is_deleted => self.forget_channel(&name),

@@ -29,6 +29,8 @@ pub(super) struct MatchingChannel {
     /// Where it ends, if the node has announced that since the last WATCH_ENDS.
     pub(super) end: Option<End>,
     pub(super) was_idle: bool,
+    /// The round of deletions that has to be reported before its first record.
+    pub(super) round: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +52,7 @@ pub(super) enum ChannelState {
 }
 
 impl MatchingChannel {
-    pub(super) fn queued(log: LogId, start: Start) -> MatchingChannel {
+    pub(super) fn queued(log: LogId, start: Start, round: u64) -> MatchingChannel {
         MatchingChannel {
             log,
             state: ChannelState::Queued(start),
@@ -63,6 +65,7 @@ impl MatchingChannel {
             paused: None,
             end: None,
             was_idle: false,
+            round,
         }
     }
 }

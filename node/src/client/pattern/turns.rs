@@ -48,11 +48,16 @@ impl PatternCore {
             return false;
         };
         subscription.receiver.close_stream(&mut self.reconnect);
+        let mut round = 0;
+        if self.channels.get(&name).is_some_and(|channel| channel.recreated.is_some()) {
+            self.note_gone(&name, Some((start, subscription.position())));
+            round = self.next_round();
+        }
         let later_start = self.later_start();
         let Some(channel) = self.channels.get_mut(&name) else { return false };
         if let Some(log) = channel.recreated.take() {
-            (channel.log, channel.has_joined, channel.state) =
-                (log, false, ChannelState::Queued(later_start));
+            (channel.log, channel.has_joined, channel.round) = (log, false, round);
+            channel.state = ChannelState::Queued(later_start);
         } else {
             channel.state = ChannelState::Queued(subscription.position().map_or(start, Start::Resume));
             channel.keep(subscription, &mut self.reconnect);

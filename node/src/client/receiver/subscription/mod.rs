@@ -17,6 +17,7 @@ use netchan_proto::{ChannelName, Instant, Offset, Position, Start};
 
 use self::cursor_state::CursorState;
 use super::options::{Next, ReceiverOptions, Wanted, window_grows};
+use crate::client::deletion::records_are_gone;
 use crate::client::failure::client_error;
 use crate::client::payloads::Payloads;
 use crate::client::reconnect::Reconnect;
@@ -213,11 +214,7 @@ impl ChannelSubscription {
             GapReason::Retention => "deleted by retention or on request",
             _ => "damaged",
         };
-        let records = match to.0.saturating_sub(1) {
-            last if last == from.0 => format!("record at offset {from} is"),
-            last => format!("records from offset {from} to {last} are"),
-        };
-        let text = format!("the {records} gone: {reason}; receiving continues at {to}");
+        let text = format!("{}; receiving continues at {to}", records_are_gone(from, to, reason));
         Error::new(ErrorKind::Gap { from, to, why }, text).of(self.name())
     }
 

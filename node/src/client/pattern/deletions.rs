@@ -1,0 +1,357 @@
+//! Reports deleted channels in order with the records (spec/32-removal.md).
+//!
+//! The node's list of deletions is read in *rounds*. Whatever hints at a deletion or a new channel asks for another round, and a new
+//! channel is opened only after that. Its predecessor is in the list by then, so the report comes before its first record.
+//!
+//! ```text
+//! Idle --a round is wanted--> Due --sent--> Asking --reply--> Telling --last page--> Closing --> Idle
+//!                              ^--connection lost--'             |
+//!                              '---------------next page---------'
+//! ```
+//!
+//! One report is made at a time, and the next only once the program has it. So nothing can overflow, and no position or commit passes a
+//! report that was not returned.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use netchan_proto::limits::SLOT_TIME;
+use netchan_proto::wire::{Deletion, Deletions, DeletionsReply, FrameType, Request, StreamId};
+use netchan_proto::{ChannelName, Instant, LogId, NodeId, Offset, Position, Start};
+
+use super::state::{ChannelState, MatchingChannel};
+use super::{ChannelPositions, PatternCore, Phase};
+use crate::client::deletion::{self, deleted};
+use crate::client::receiver::options::Next;
+use crate::error::Error;
+
+#[derive(Debug, Default)]
+pub(super) struct DeletionReports {
+    state: State,
+    /// The numbers of the last round that is wanted, of the last that has begun, and of the last whose reports were all returned.
+    wanted: u64,
+    begun: u64,
+    pub(super) done: u64,
+    /// The list is told up to here. `None` until the node has said where it begins.
+    place: Option<u64>,
+    /// The place of the last report, or 0.
+    pub(super) last_reported: u64,
+    /// The receiver resumes at positions that have no place. Up to here it reports only their logs, since it may have reported others.
+    only_known_until: u64,
+    /// The program continues where it has ended, so records that come after this run matter to it.
+    resumes: bool,
+    /// It has saved positions in logs that may be deleted by now.
+    has_positions: bool,
+    /// The list may lack deletions from before this run. The set has those of them that were reported all the same.
+    incomplete: Option<BTreeSet<LogId>>,
+    /// The logs that were found missing, until they are reported.
+    gone: BTreeMap<LogId, GoneLog>,
+    report: Option<Report>,
+}
+
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Idle,
+    /// A request is to be sent.
+    Due,
+    Asking(StreamId),
+    /// The deletions of a page are reported.
+    Telling {
+        deletions: VecDeque<Deletion>,
+        missed: Option<u64>,
+        next: u64,
+        more: bool,
+    },
+    /// The missing logs are reported that the list does not have, as on an older node or after a restore.
+    Closing,
+}
+
+#[derive(Debug)]
+struct GoneLog {
+    name: ChannelName,
+    /// Where reading would have continued. `None` if no further record was wanted.
+    unread: Option<Start>,
+    position: Option<Position>,
+    /// The first round that must have it in the list.
+    round: u64,
+}
+
+#[derive(Debug)]
+struct Report {
+    /// The errors that were not given out yet.
+    errors: VecDeque<Error>,
+    log: Option<LogId>,
+    /// The place after it.
+    place: Option<u64>,
+}
+
+impl DeletionReports {
+    pub(super) fn is_request(&self, id: StreamId) -> bool {
+        matches!(self.state, State::Asking(stream) if stream == id)
+    }
+
+    pub(super) fn forget_request(&mut self) {
+        if let State::Asking(_) = self.state {
+            self.state = State::Due;
+        }
+    }
+
+    /// Returns true if all that is known to be deleted was reported.
+    pub(super) fn is_idle(&self) -> bool {
+        self.done == self.wanted
+    }
+
+    /// Returns true while the first channels wait for the node, and not for the program.
+    pub(super) fn delays(&self, round: u64) -> bool {
+        self.done < round && self.report.is_none()
+    }
+
+    /// The place to save or commit.
+    pub(super) fn place(&self) -> Option<u64> {
+        self.place.filter(|place| *place >= self.only_known_until)
+    }
+
+    /// The position in a deleted log counts until its report is returned.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (&ChannelName, Position)> {
+        self.gone.values().filter_map(|gone| Some((&gone.name, gone.position?)))
+    }
+}
+
+impl PatternCore {
+    /// Has it report deletions, if `reports` is true. `saved` are the positions that it resumes at.
+    pub(crate) fn reporting(mut self, reports: bool, saved: Option<&ChannelPositions>) -> PatternCore {
+        let place = saved.and_then(|saved| saved.place_on(self.place_key()));
+        let (resumes, has_positions) = (saved.is_some(), saved.is_some_and(|saved| !saved.is_empty()));
+        self.reports = reports
+            .then(|| Box::new(DeletionReports { place, resumes, has_positions, ..Default::default() }));
+        self
+    }
+
+    /// The key of its place among [`ChannelPositions`].
+    pub(super) fn place_key(&self) -> NodeId {
+        self.share.as_ref().map_or(NodeId::NONE, |share| share.holder.node())
+    }
+
+    /// Asks for a round that begins after this moment, and returns its number. Without reports, no channel waits for round 0.
+    pub(super) fn next_round(&mut self) -> u64 {
+        self.reports.as_mut().map_or(0, |reports| {
+            reports.wanted = reports.begun + 1;
+            reports.wanted
+        })
+    }
+
+    /// Notes that the log of a channel is gone, which is about to be forgotten or replaced. `position` is that of its stream, if it had one.
+    pub(super) fn note_gone(&mut self, name: &ChannelName, stream: Option<(Start, Option<Position>)>) {
+        let Some(channel) = self.channels.get(name).filter(|_| self.reports.is_some()) else { return };
+        let wants_more = self.options.until.is_none() && (self.options.follow || self.keeps_place());
+        let (start, position) = match (&channel.state, stream) {
+            (_, Some((start, position))) => (Some(start), position),
+            (ChannelState::Queued(start), _) => (Some(*start), self.position_of(channel)),
+            (ChannelState::Done(position), _) if !wants_more => (None, *position),
+            _ => (Some(self.later_start()), self.position_of(channel)),
+        };
+        let position = position.filter(|position| position.log == channel.log);
+        let unread = start.map(|start| position.map_or(start, Start::Resume));
+        let (log, round) = (channel.log, self.next_round());
+        self.add_gone(log, GoneLog { name: name.clone(), unread, position, round });
+    }
+
+    /// Notes that the log of a saved position is gone.
+    pub(super) fn note_saved_gone(&mut self, name: &ChannelName, position: Position) {
+        let (unread, round) = (Some(Start::Resume(position)), self.next_round());
+        if position.log != LogId::NONE {
+            self.add_gone(
+                position.log,
+                GoneLog { name: name.clone(), unread, position: Some(position), round },
+            );
+        }
+    }
+
+    fn add_gone(&mut self, log: LogId, gone: GoneLog) {
+        if let Some(reports) = &mut self.reports {
+            reports.gone.entry(log).or_insert(gone);
+        }
+    }
+
+    fn keeps_place(&self) -> bool {
+        self.stays_connected() || self.reports.as_ref().is_some_and(|reports| reports.resumes)
+    }
+
+    /// A cursor was found in an earlier log of its channel. If the list may lack that log, this is the last chance to report it.
+    pub(super) fn on_cursor_in(&mut self, name: &ChannelName, log: LogId) {
+        let is_earlier = self.channels.get(name).is_some_and(|it| it.is_initial && it.log != log);
+        let incomplete = self.reports.as_mut().and_then(|reports| reports.incomplete.as_mut());
+        if is_earlier && incomplete.is_some_and(|reported| reported.insert(log)) {
+            self.pending.push_back(Next::Error(self.reconnect.name_peer(deleted(name, log, false))));
+        }
+    }
+
+    /// Handles a page of the list. `None` stands for a node that has no list.
+    pub(super) fn on_deletions(&mut self, page: Option<DeletionsReply>, now: Instant) {
+        let Some(reports) = &mut self.reports else { return };
+        let Some(DeletionsReply { more, after, missed, next, deletions, .. }) = page else {
+            reports.incomplete.get_or_insert_default();
+            reports.state = State::Closing;
+            return;
+        };
+        let missed = missed.filter(|_| reports.place().is_some() || reports.place.is_none());
+        if reports.done == 0 && (after.is_none() || missed.is_some()) {
+            reports.incomplete.get_or_insert_default();
+        }
+        reports.place = after;
+        reports.state = State::Telling { deletions: deletions.into(), missed, next, more };
+        if after.is_none() && reports.has_positions {
+            reports.place = Some(Deletions::BEGINNING);
+            (reports.only_known_until, reports.last_reported) = (next, next);
+            reports.state = State::Due;
+        } else if after.is_none() {
+            // The next run is to be told from here on, also if this one never commits.
+            reports.place = Some(next);
+            self.store_place(next, now);
+        }
+    }
+
+    /// Goes on until a report is ready, or the node or a stream has to be waited for.
+    pub(super) fn advance_deletions(&mut self, now: Instant) {
+        while matches!(self.phase, Phase::Reading)
+            && let Some(reports) = self.reports.as_mut().filter(|reports| reports.report.is_none())
+        {
+            match &mut reports.state {
+                State::Idle if reports.wanted == reports.begun => return,
+                State::Idle => (reports.state, reports.begun) = (State::Due, reports.wanted),
+                State::Due if !self.reconnect.is_ready() => return,
+                State::Due => {
+                    if !self.ask_for_deletions(now) {
+                        return;
+                    }
+                }
+                State::Asking(_) => return,
+                // Until then it is not known which of the saved positions are in deleted logs.
+                State::Telling { .. } | State::Closing if !self.is_listed => return,
+                State::Telling { missed: missed @ Some(_), .. } => {
+                    let (errors, place) = ([deletion::missed(&self.options.pattern)].into(), missed.take());
+                    reports.report = Some(Report { errors, log: None, place });
+                }
+                State::Telling { deletions, next, more, .. } => match deletions.pop_front() {
+                    // Its stream may still have records, and then ends by itself.
+                    Some(deletion)
+                        if self.channels.get(&deletion.name).is_some_and(|it| it.reads(&deletion)) =>
+                    {
+                        return deletions.push_front(deletion);
+                    }
+                    Some(deletion) => self.report_listed(&deletion),
+                    None => {
+                        reports.place = Some(*next);
+                        reports.state = if *more { State::Due } else { State::Closing };
+                    }
+                },
+                State::Closing => match reports.gone.iter().find(|(_, gone)| gone.round <= reports.begun) {
+                    Some((&log, GoneLog { name, .. })) => {
+                        let errors = [deleted(name, log, false)].into();
+                        self.set_report(errors, log, None);
+                    }
+                    None => {
+                        (reports.state, reports.done) = (State::Idle, reports.begun);
+                        self.open_queued(now);
+                    }
+                },
+            }
+        }
+    }
+
+    /// Returns false if it has to be tried again at the next turn.
+    fn ask_for_deletions(&mut self, now: Instant) -> bool {
+        if !self.is_served(FrameType::DELETIONS) {
+            self.on_deletions(None, now);
+            return true;
+        }
+        let (pattern, cursor) = (self.options.pattern.clone(), self.cursor_name().cloned());
+        let (Some(reports), Some(connection)) = (&mut self.reports, self.reconnect.connection()) else {
+            return false;
+        };
+        match connection.request(Request::Deletions(Deletions::new(pattern, cursor, reports.place))) {
+            Ok(stream) => reports.state = State::Asking(stream),
+            Err(_) => drop(self.next_turn.get_or_insert(now.plus(SLOT_TIME))),
+        }
+        !matches!(reports.state, State::Due)
+    }
+
+    /// Makes the report of a deletion in the list, if it concerns this receiver.
+    fn report_listed(&mut self, deletion: &Deletion) {
+        let Deletion { name, log, number, .. } = deletion;
+        if self.channels.get(name).is_some_and(|channel| channel.log == *log) {
+            self.note_gone(name, None);
+            self.report_deleted(name);
+            self.forget_channel(name);
+        }
+        let Some(reports) = &self.reports else { return };
+        let unread = match reports.gone.get(log) {
+            Some(gone) => gone.unread,
+            None if *number > reports.only_known_until && self.would_have_read(name, *log) => {
+                Some(self.later_start())
+            }
+            None => return,
+        };
+        let gap = unread.zip(deletion.end).and_then(|(start, to)| {
+            let from = first_unread(start, deletion, to, !self.commits.has_sought);
+            (from < to).then(|| deletion::gap(name, *log, from, to))
+        });
+        let last = deleted(name, *log, deletion.end.is_some());
+        self.set_report(gap.into_iter().chain([last]).collect(), *log, Some(*number));
+    }
+
+    /// Returns true if a log that it has never seen was this receiver's to read.
+    fn would_have_read(&self, name: &ChannelName, log: LogId) -> bool {
+        // A position in a later log shows that an earlier run has passed this one.
+        let is_passed = self.channels.get(name).is_some_and(|later| self.position_of(later).is_some());
+        (self.options.follow || self.keeps_place())
+            && self.options.selects(name)
+            && (self.share.is_some() || self.options.pattern.matches(name))
+            && !is_passed
+            && self.claim(name, log)
+    }
+
+    fn set_report(&mut self, errors: VecDeque<Error>, log: LogId, place: Option<u64>) {
+        let Some(reports) = &mut self.reports else { return };
+        reports.report = Some(Report { errors, log: Some(log), place });
+        // Later reports are about channels that were read in this run, whose cursors are not looked at again.
+        if let Some(reported) = reports.incomplete.as_mut().filter(|_| reports.done == 0) {
+            reported.insert(log);
+        }
+    }
+
+    /// The next error of the report that is ready.
+    pub(super) fn next_report(&mut self) -> Option<Error> {
+        let error = self.reports.as_mut()?.report.as_mut()?.errors.pop_front()?;
+        Some(self.reconnect.name_peer(error))
+    }
+
+    /// The program has got the report that was given out last. Only now do positions and commits pass it.
+    pub(crate) fn confirm_report(&mut self, now: Instant) {
+        let Some(reports) = &mut self.reports else { return };
+        let Some(Report { log, place, .. }) = reports.report.take_if(|it| it.errors.is_empty()) else {
+            return;
+        };
+        log.and_then(|log| reports.gone.remove(&log));
+        reports.place = place.or(reports.place);
+        reports.last_reported = reports.last_reported.max(place.unwrap_or(0));
+        self.advance_deletions(now);
+    }
+}
+
+impl MatchingChannel {
+    fn reads(&self, deletion: &Deletion) -> bool {
+        self.log == deletion.log && matches!(self.state, ChannelState::Active(_))
+    }
+}
+
+/// The first offset of a deleted log that a reader from `start` has not got. Its cursor knows that unless reading had begun.
+fn first_unread(start: Start, deletion: &Deletion, end: Offset, uses_cursor: bool) -> Offset {
+    match (start, deletion.cursor.filter(|_| uses_cursor)) {
+        (Start::Resume(position), _) if position.log == deletion.log => position.offset,
+        (_, Some(offset)) | (Start::Offset(offset), _) => offset,
+        (Start::Latest, _) => end,
+        (Start::Last(count), _) => Offset(end.0.saturating_sub(count)).max(deletion.first),
+        _ => deletion.first,
+    }
+}

@@ -1,0 +1,290 @@
+//! Nothing is removed while a pattern's reader needs it, and that reader is told of each deleted channel.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use netchan::{
+    ChannelPositions, Error, ErrorKind, Node, PatternBuilder, PatternReceiver, Permissions, Received,
+    Settings, Start, Tokio,
+};
+use tokio::time::{sleep, timeout};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+async fn start() -> Node {
+    Node::builder().in_memory().start().await.unwrap()
+}
+
+async fn send(node: &Node, channel: &str, count: usize) {
+    node.sender(channel).open().await.unwrap().append(vec!["x"; count]).await.unwrap();
+}
+
+fn chats(node: &Node) -> PatternBuilder<Tokio> {
+    node.receiver_of("chat/*").from(Start::Earliest).report_deletions()
+}
+
+fn describe(received: Result<Received, Error>) -> String {
+    let error = match received {
+        Ok(Received { channel, record }) => return format!("{channel} {}", record.offset),
+        Err(error) => error,
+    };
+    match (error.kind(), error.channel().filter(|_| error.log().is_some())) {
+        (ErrorKind::Gap { from, to, .. }, Some(channel)) => format!("{channel} {from}..{to}"),
+        (ErrorKind::Deleted, Some(channel)) if error.why().is_none() => format!("{channel} deleted"),
+        (kind, _) => format!("{kind:?}"),
+    }
+}
+
+/// All that `recv` returns until nothing comes for a minute.
+async fn drain(receiver: &mut PatternReceiver<Tokio>) -> Vec<String> {
+    let mut all = Vec::new();
+    while let Ok(received) = timeout(Duration::from_secs(60), receiver.recv()).await {
+        all.push(describe(received.map(Option::unwrap)));
+    }
+    all
+}
+
+// NC-REM-015, NC-REM-016
+#[tokio::test(start_paused = true)]
+async fn a_busy_reader_is_told_of_every_deletion_before_the_next_channel_of_that_name() {
+    // Up to 128 channels have streams of their own, and merging keeps all of them.
+    for (count, merges) in [(20, false), (200, false), (200, true)] {
+        let node = start().await;
+        let names: Vec<_> = (0..count).map(|number| format!("chat/{number}")).collect();
+        for name in &names {
+            send(&node, name, 1).await;
+        }
+        node.seal("chat/0").await.unwrap();
+        let builder = if merges { chats(&node).merge_by_time(Duration::ZERO) } else { chats(&node) };
+        let (mut told, mut plain) =
+            (builder.open().await.unwrap(), node.receiver_of("chat/*").open().await.unwrap());
+        assert_eq!(drain(&mut told).await.len(), count);
+
+        node.delete("chat/0").await.unwrap();
+        assert_eq!(drain(&mut told).await, ["chat/0 deleted"], "a sealed channel has no stream");
+        for name in &names[1..] {
+            send(&node, name, 2).await;
+            node.delete(name).await.unwrap();
+            send(&node, name, 2).await;
+            node.delete(name).await.unwrap();
+            send(&node, name, 1).await;
+        }
+        let all = drain(&mut told).await;
+        for name in &names[1..] {
+            let own = all
+                .iter()
+                .filter_map(|line| line.strip_prefix(&format!("{name} ")))
+                .collect::<Vec<_>>()
+                .join(" ");
+            let is_whole = |(first, second)| own == format!("{first} deleted {second} deleted 0");
+            assert!([("1..3", "0..2"), ("1 2", "0..2")].into_iter().any(is_whole), "{name}: {own}");
+        }
+        assert!(
+            drain(&mut plain).await.iter().all(|line| line
+                .rsplit(' ')
+                .next()
+                .unwrap()
+                .parse::<u64>()
+                .is_ok())
+        );
+    }
+}
+
+// NC-REM-017, NC-REM-018
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_was_away_is_told_until_it_commits_or_saves() {
+    for has_cursor in [true, false] {
+        let node = start().await;
+        send(&node, "chat/earlier", 1).await;
+        node.delete("chat/earlier").await.unwrap();
+        send(&node, "chat/1", 2).await;
+        let open = async |saved: &String| match has_cursor {
+            true => chats(&node).cursor("view").open().await.unwrap(),
+            false => chats(&node).resume(serde_json::from_str(saved).unwrap()).open().await.unwrap(),
+        };
+        let save = async |receiver: &mut PatternReceiver<Tokio>| {
+            assert!(!has_cursor || receiver.commit_received().await.is_ok());
+            serde_json::to_string(&receiver.positions()).unwrap()
+        };
+        let mut receiver = open(&"{}".to_owned()).await;
+        assert_eq!(drain(&mut receiver).await, ["chat/1 0", "chat/1 1"]);
+        let saved = save(&mut receiver).await;
+        drop(receiver);
+
+        for channel in ["chat/1", "chat/unseen", "other"] {
+            send(&node, channel, 3).await;
+            node.delete(channel).await.unwrap();
+        }
+        send(&node, "chat/1", 1).await;
+        let expected =
+            ["chat/1 2..5", "chat/1 deleted", "chat/unseen 0..3", "chat/unseen deleted", "chat/1 0"];
+        assert_eq!(drain(&mut open(&saved).await).await, expected);
+
+        // A gap alone does not finish its report.
+        let mut receiver = open(&saved).await;
+        for expected in &expected[..3] {
+            assert_eq!(describe(receiver.recv().await.map(Option::unwrap)), *expected);
+        }
+        let saved = save(&mut receiver).await;
+        drop(receiver);
+        let mut receiver = open(&saved).await;
+        assert_eq!(drain(&mut receiver).await, expected[2..]);
+        let saved = save(&mut receiver).await;
+        assert_eq!(drain(&mut open(&saved).await).await, [""; 0]);
+    }
+}
+
+// NC-REM-017
+#[tokio::test(start_paused = true)]
+async fn the_commit_after_a_batch_does_not_pass_the_report_that_follows_it() {
+    let node = start().await;
+    let open = async || chats(&node).cursor("view").open().await.unwrap();
+    send(&node, "chat/1", 0).await;
+    let mut receiver = open().await;
+    send(&node, "chat/1", 2).await;
+    sleep(Duration::from_secs(1)).await;
+    node.delete("chat/1").await.unwrap();
+    // This reads all frames, and returns no record.
+    while timeout(Duration::from_secs(1), receiver.next_event()).await.is_ok() {}
+    assert_eq!(receiver.recv_batch(10).await.unwrap().len(), 2);
+    receiver.commit_received().await.unwrap();
+    drop(receiver);
+    assert_eq!(drain(&mut open().await).await.last().unwrap(), "chat/1 deleted");
+}
+
+// NC-REM-018, NC-REM-019
+#[tokio::test(start_paused = true)]
+async fn positions_without_a_place_and_logs_without_an_entry_are_reported_too() {
+    let (node, other) = (start().await, start().await);
+    send(&node, "chat/1", 1).await;
+    let mut plain = node.receiver_of("chat/*").from(Start::Earliest).open().await.unwrap();
+    drain(&mut plain).await;
+    let saved: ChannelPositions = plain.positions();
+    for channel in ["chat/unseen", "chat/1"] {
+        send(&node, channel, 1).await;
+        node.delete(channel).await.unwrap();
+    }
+    let resumed = async |node| drain(&mut chats(node).resume(saved.clone()).open().await.unwrap()).await;
+    assert_eq!(resumed(&node).await, ["chat/1 1..2", "chat/1 deleted"]);
+    assert_eq!(resumed(&other).await, ["Deleted"], "its end is unknown");
+}
+
+// NC-REM-019
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn a_reader_that_has_missed_too_many_deletions_is_told_so_once() {
+    let node = start().await;
+    let open = async || chats(&node).cursor("view").open().await.unwrap();
+    send(&node, "chat/1", 1).await;
+    let mut receiver = open().await;
+    drain(&mut receiver).await;
+    receiver.commit_received().await.unwrap();
+    drop(receiver);
+    node.delete("chat/1").await.unwrap();
+    send(&node, "chat/1", 1).await;
+    for _ in 0..16_384 {
+        node.create("other", Settings::default()).await.unwrap();
+        node.delete("other").await.unwrap();
+    }
+    let mut receiver = open().await;
+    assert_eq!(drain(&mut receiver).await, ["MissedDeletions", "Deleted", "chat/1 0"]);
+    receiver.commit_received().await.unwrap();
+    assert_eq!(drain(&mut open().await).await, [""; 0]);
+}
+
+// NC-REM-009
+#[tokio::test(start_paused = true)]
+async fn a_pattern_cursor_holds_new_channels_over_an_absence() {
+    let node = start().await;
+    let open = async || node.receiver_of("chat/*").cursor("view").open().await.unwrap();
+    drop(open().await);
+    let brief = Settings::default().max_records(Some(1)).hold_cursors(Some(1 << 30)).expire_idle(Some(HOUR));
+    node.create("chat/1", brief).await.unwrap();
+    send(&node, "chat/1", 10).await;
+    sleep(3 * HOUR).await;
+
+    let mut receiver = open().await;
+    assert_eq!(drain(&mut receiver).await.len(), 10);
+    receiver.commit_received().await.unwrap();
+    drop(receiver);
+    sleep(2 * HOUR).await;
+    assert_eq!(node.channels("").await.unwrap(), []);
+}
+
+// NC-REM-004
+#[tokio::test]
+async fn a_token_for_a_part_of_the_pattern_holds_no_other_channel_and_sees_no_other_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let may = Permissions::READ.and(Permissions::CURSORS);
+    let builder = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").token("admin");
+    let node = builder.grant_on("reader", may, "chat/a*").start().await.unwrap();
+    let client = Node::builder().token("reader").start().await.unwrap();
+    let pattern = format!("{}/chat/*", node.local_addr().unwrap());
+    let mut receiver = client.receiver_of(pattern).cursor("view").report_deletions().open().await.unwrap();
+    node.create("chat/b", Settings::default()).await.unwrap();
+    assert_eq!(node.delete_cursor("chat/b", "view").await.unwrap_err().kind(), ErrorKind::NoCursor);
+    node.delete("chat/b").await.unwrap();
+    node.create("chat/a", Settings::default()).await.unwrap();
+    node.delete("chat/a").await.unwrap();
+    assert_eq!(describe(receiver.recv().await.map(Option::unwrap)), "chat/a deleted");
+    receiver.commit_received().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_reader_of_all_nodes_is_told_after_an_absence() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder =
+        Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").token(dir.path().display().to_string());
+    let node = builder.join(None::<String>).start().await.unwrap();
+    send(&node, "chat/stays", 1).await;
+    for has_cursor in [true, false] {
+        let mut saved = ChannelPositions::default();
+        let mut run = async || {
+            let all = chats(&node).all().follow(false);
+            let all = if has_cursor { all.cursor("view") } else { all.resume(saved.clone()) };
+            let (mut receiver, mut lines) = (all.open().await.unwrap(), Vec::new());
+            while let Some(received) = receiver.recv().await.transpose() {
+                lines.push(describe(received));
+            }
+            assert!(!has_cursor || receiver.commit_received().await.is_ok());
+            saved = receiver.positions();
+            lines
+        };
+        assert_eq!(run().await, ["chat/stays 0"]);
+        send(&node, "chat/1", 2).await;
+        node.delete("chat/1").await.unwrap();
+        assert_eq!(run().await, ["chat/1 0..2", "chat/1 deleted"]);
+        assert_eq!(run().await, [""; 0]);
+    }
+}
+
+// NC-REM-009
+#[tokio::test(start_paused = true)]
+async fn a_push_holds_new_channels_between_its_runs_and_reports_only_unpushed_records_as_lost() {
+    let node = start().await;
+    let push = async || {
+        let told = Arc::new(Mutex::new(Vec::new()));
+        let heard = Arc::clone(&told);
+        let push = node.push("logs/*", "hub/").cursor("hub").follow(false);
+        let pushed = push.on_error(move |error| heard.lock().unwrap().push(describe(Err(error)))).run().await;
+        (pushed.unwrap(), std::mem::take(&mut *told.lock().unwrap()))
+    };
+    send(&node, "logs/pushed", 2).await;
+    send(&node, "logs/grown", 2).await;
+    assert_eq!(push().await, (4, Vec::new()));
+
+    let brief = Settings::default().max_records(Some(1)).hold_cursors(Some(1 << 30)).expire_idle(Some(HOUR));
+    node.create("logs/new", brief).await.unwrap();
+    for channel in ["logs/new", "logs/grown", "logs/unseen"] {
+        send(&node, channel, 10).await;
+    }
+    for channel in ["logs/pushed", "logs/grown", "logs/unseen"] {
+        node.delete(channel).await.unwrap();
+    }
+    sleep(3 * HOUR).await;
+    let (pushed, told) = push().await;
+    let expected =
+        "logs/pushed deleted, logs/grown 2..12, logs/grown deleted, logs/unseen 0..10, logs/unseen deleted";
+    assert_eq!((pushed, told.join(", ").as_str()), (10, expected));
+    assert_eq!(push().await, (0, Vec::new()));
+}
