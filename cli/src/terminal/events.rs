@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use netchan::{Durability, Error, ErrorKind, Event};
+use netchan::{ChannelName, Durability, Error, ErrorKind, Event};
 
 use crate::exit::Exit;
 use crate::terminal::hints::with_node;
@@ -82,6 +82,21 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
     }
 }
 
+/// Prints the report of a deleted channel. A gap has come before it if records were not read.
+pub(crate) fn print_deleted(channel: &ChannelName, is_end_known: bool, status: Status) {
+    let unread = if is_end_known {
+        ""
+    } else {
+        ", or this token may not read it any more; any unread records are gone"
+    };
+    status.warn_often(
+        "deleted",
+        format_args!(
+            "{channel} was deleted{unread}; a new channel of that name is received from its first record"
+        ),
+    );
+}
+
 /// Warns once that other nodes have a channel of this name. `choices` says how to name one of them.
 pub(crate) fn warn_of_holders(name: &str, choices: &str, status: Status) {
     static WARNED: Once = Once::new();
@@ -111,7 +126,7 @@ pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Resul
     let (kind, exit) = match error.kind() {
         ErrorKind::Gap { .. } => ("gap", Exit::Gap),
         // It is the only trace of these records, so none is left out.
-        ErrorKind::Retired => {
+        ErrorKind::Retired | ErrorKind::MissedDeletions => {
             status.warn(error);
             return Ok(Exit::Gap);
         }

@@ -358,6 +358,6 @@ fn a_channel_that_was_deleted_between_two_runs_is_named_once() {
     assert_eq!(run(), "");
     dir.run("rm s/b --yes").success();
     let said = run();
-    assert!(said.contains("s/b was deleted since the last run") && !said.contains("s/a"), "{said}");
+    assert!(said.matches("s/b was deleted").count() == 1 && !said.contains("s/a"), "{said}");
     assert_eq!(run(), "");
 }

@@ -40,6 +40,9 @@ pub struct Selection {
     pub partitions: Vec<u16>,
     /// Orders the records of a pattern by time, and waits so long for a channel without any.
     pub merge: Option<Duration>,
+    /// Has a pattern [report deletions](netchan::PatternBuilder::report_deletions), which a source returns as [losses](crate::Next::Loss).
+    /// Off by default; exports, loads and collectors turn it on.
+    pub reports_deletions: bool,
     #[debug(skip)]
     connect: Option<Arc<dyn Fn() -> Connecting + Send + Sync>>,
 }
@@ -60,6 +63,7 @@ impl Selection {
             trailing_cursor: None,
             partitions: Vec::new(),
             merge: None,
+            reports_deletions: false,
             connect: None,
         }
     }
@@ -129,6 +133,9 @@ impl Selection {
         }
         if let Some(positions) = saved {
             builder = builder.from(Start::ZERO).resume(positions);
+        }
+        if self.reports_deletions {
+            builder = builder.report_deletions();
         }
         if let Some(window) = self.merge {
             builder = builder.merge_by_time(window);

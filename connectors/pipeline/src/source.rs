@@ -27,6 +27,9 @@ pub enum Next<R = RecordBatch> {
     /// Records, in the order of their channel.
     Records(R),
     /// Records are lost: there is a gap or a roll-back, or a node has retired with some. Receiving continues.
+    ///
+    /// If the selection [reports deletions](Selection::reports_deletions), [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come
+    /// here too. The former follows the gap for any unread records, and is no loss itself.
     Loss(Error),
     /// One of several channels or nodes has failed. The others continue.
     Failed(Error),
@@ -169,7 +172,9 @@ impl Source {
         match received {
             Ok(Some(records)) => Ok(Next::Records(records)),
             Ok(None) => Ok(Next::End),
-            Err(error) if error.kind().is_loss() || error.kind() == ErrorKind::Retired => {
+            Err(error) if is_loss(&error) => Ok(Next::Loss(error)),
+            // For a single channel it is the end.
+            Err(error) if error.kind() == ErrorKind::Deleted && self.continues_after_errors() => {
                 Ok(Next::Loss(error))
             }
             Err(error) if self.continues_after_errors() => Ok(Next::Failed(error)),
@@ -336,6 +341,11 @@ impl Source {
             Kind::Pattern { receiver, .. } => receiver.commit_all(positions).await,
         }
     }
+}
+
+/// Returns true if records are lost, or may be, and receiving continues.
+pub(crate) fn is_loss(error: &Error) -> bool {
+    error.kind().is_loss() || matches!(error.kind(), ErrorKind::Retired | ErrorKind::MissedDeletions)
 }
 
 /// Waits for the commit of trailing cursors. One that stays behind loses nothing, so that is no error if receiving reports the cause too.

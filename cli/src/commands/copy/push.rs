@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{Error, ErrorKind, PushBuilder, parse_names};
+use netchan::{Error, ErrorCause, ErrorKind, PushBuilder, parse_names};
 
 use super::SHUTDOWN;
 use crate::args;
@@ -62,12 +62,14 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
 /// Prints an error after which the push goes on, and returns its exit code.
 fn print(error: Error, appends: bool, status: Status) -> Exit {
     print_missing(error, "", status).unwrap_or_else(|error| {
-        let kind = error.kind();
-        match kind {
+        // Otherwise a gap has told of the records that were not pushed.
+        let may_have_lost = error.why() == Some(ErrorCause::UnknownEnd);
+        match error.kind() {
             ErrorKind::Unreachable => status.warn_often("lost", error),
+            ErrorKind::Deleted => status.warn_often("deleted", error),
             _ => status.warn(with_advice(error, appends)),
         }
-        if kind == ErrorKind::Deleted { Exit::Gap } else { Exit::Done }
+        if may_have_lost { Exit::Gap } else { Exit::Done }
     })
 }
 

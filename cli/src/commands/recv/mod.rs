@@ -297,7 +297,6 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         Some(since) => notices::mention_deleted(&node, args, since, status).await,
         None => false,
     };
-    notices::mention_gone(&node, args, exporter.saved_positions(), status).await;
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, exporter.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
@@ -478,7 +477,7 @@ async fn open(
         }
         _ => None,
     };
-    let wider = source::selection(&losses::with_marked(args)).from(start);
+    let wider = source::with_losses(args).from(start);
     tokio::select! {
         source = Source::open(node, &wider, start_at) => Ok((source?, bound)),
         error = no_answer(&args.target, args.wait.filter(|_| !args.all)) => Err(error),

@@ -1,12 +1,11 @@
 //! Says at the start where the records may be fewer than the command line suggests.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use netchan::{ChannelPositions, Filter, LogId, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan::{Filter, LogInfo, Node, Offset, Pattern, Timestamp};
 use netchan_formats::headers::AFTER_LOSS;
 use netchan_formats::time;
 use netchan_proto::batch::known_headers::EVENT_TIME;
@@ -254,23 +253,6 @@ async fn channels(node: &Node, args: &args::Recv) -> Option<Vec<LogInfo>> {
         }
     };
     timeout(ANSWER_TIME, channels).await.ok()?.ok()
-}
-
-/// Names the channels of a pattern that have a `saved` position, and are gone.
-pub(super) async fn mention_gone(
-    node: &Node,
-    args: &args::Recv,
-    saved: Option<ChannelPositions>,
-    status: Status,
-) {
-    let Some(saved) = saved.filter(|_| Pattern::is_meant(&args.target) && args.can_ask()) else { return };
-    let Ok(Ok(channels)) = timeout(ANSWER_TIME, node.channels(&args.target)).await else { return };
-    let names: BTreeSet<_> = channels.iter().map(|info| &info.name).collect();
-    for (channel, _) in saved.iter().filter(|(name, at)| at.log != LogId::NONE && !names.contains(name)) {
-        status.warn_often("deleted", format_args!(
-            "{channel} was deleted since the last run, or this token may not read it. If it was deleted, any unread records are gone"
-        ));
-    }
 }
 
 /// Says so if all records were stored after `--until`, as those of a copy or of an old file are.

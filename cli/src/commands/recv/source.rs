@@ -163,7 +163,8 @@ pub(super) async fn wait_for_match(
     status: Status,
 ) -> Result<bool> {
     let args = args::Recv { no_follow: false, filter: None, cursor: None, ..args.clone() };
-    let latest = selection(&args).from(Start::Latest);
+    let mut latest = selection(&args).from(Start::Latest);
+    latest.trailing_cursor = None;
     let mut was_empty = false;
     loop {
         let mut receiver = tokio::select! {
@@ -218,6 +219,13 @@ pub(super) fn selection(args: &args::Recv) -> Selection {
         Some(command) => selection.connect_with(move || via::run(command.clone())),
         None => selection,
     }
+}
+
+/// The selection of the receiver whose records are written. It is also told of losses and deletions.
+pub(super) fn with_losses(args: &args::Recv) -> Selection {
+    let mut selection = selection(&super::losses::with_marked(args));
+    selection.reports_deletions = true;
+    selection
 }
 
 /// A progress bar. For a pattern there is none: how many records will come is not known.

@@ -7,8 +7,8 @@ use std::task::Poll;
 
 use netchan::lane::{self, Lane};
 use netchan::{
-    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, Position, ProducerId,
-    Record, Sender, Settings, Start, Target,
+    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, NodeId, Position,
+    ProducerId, Record, Sender, Settings, Start, Target,
 };
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::{Event, has_records};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::{Source, TRAIL_INTERVAL};
+use crate::source::{Source, TRAIL_INTERVAL, is_loss};
 
 /// The most logs at a time. Each has a producer in the destination, and a connection to it.
 const MAX_LOGS: usize = 1024;
@@ -47,6 +47,8 @@ pub struct Collector<'a> {
     is_checked: bool,
     /// Logs whose producers the destination has forgotten. They cannot be copied without repeats.
     forgotten: BTreeSet<LogId>,
+    /// How far the last receiver has reported the deletions of each node.
+    places: Vec<(NodeId, u64)>,
     /// The records of lanes that are closed.
     copied: u64,
     #[debug(skip)]
@@ -68,6 +70,7 @@ impl<'a> Collector<'a> {
     ) -> Result<Collector<'a>> {
         let mut all = Selection::new(&from.target).from(Start::Earliest);
         (all.is_of_all, all.follows, all.patience) = (true, from.follows, from.patience);
+        all.reports_deletions = true;
         all.trailing_cursor.clone_from(&from.trailing_cursor);
         // It sends nothing. The same copy, started again, supersedes it.
         let digest = Sha256::digest(format!("netchan collect\0{}\0{}", source.id(), from.target));
@@ -84,6 +87,7 @@ impl<'a> Collector<'a> {
             lanes: BTreeMap::new(),
             is_checked: false,
             forgotten: BTreeSet::new(),
+            places: Vec::new(),
             copied: 0,
             on_event: Box::new(drop),
         })
@@ -139,6 +143,7 @@ impl<'a> Collector<'a> {
             let info = self.sender.info().await?;
             copied.set(info.name, Position { log: info.id, epoch: info.epoch, offset: info.next });
         }
+        self.places.iter().for_each(|(node, place)| copied.set_place(*node, Some(*place)));
         let mut source =
             Source::open(self.source, &self.from, Some(copied).filter(|copied| !copied.is_empty())).await?;
         let mut is_due = pin!(sleep(TRAIL_INTERVAL));
@@ -166,7 +171,9 @@ impl<'a> Collector<'a> {
                 Ok(Some(record)) => record,
                 Ok(None) => return self.settle(&mut source, true).await.map(|()| true),
                 Err(error) if !source.continues_after_errors() => return Err(error.into()),
-                Err(error) if error.kind() == ErrorKind::Retired => {
+                // A gap has come before it if records were not copied.
+                Err(error) if error.kind() == ErrorKind::Deleted => continue,
+                Err(error) if is_loss(&error) && !error.kind().is_loss() => {
                     (self.on_event)(Event::Missing(error));
                     continue;
                 }
@@ -248,6 +255,7 @@ impl<'a> Collector<'a> {
     /// Opens a lane for each log of the source that has none. Returns whether an earlier run has begun one of them.
     async fn add_lanes(&mut self, source: &Source, own: LogId) -> Result<bool> {
         let (mut was_begun, positions) = (false, source.positions());
+        self.places = positions.places().collect();
         let new: BTreeMap<_, _> = positions
             .entries()
             .filter(|(.., position)| position.log != own && self.is_new(position.log))

@@ -54,7 +54,7 @@ impl CommitSchedule {
         self.is_fresh = false;
         // With an interval of 0 each write is committed; while there is none, once a second is enough.
         self.due = Instant::now() + if self.every.is_zero() { Duration::from_secs(1) } else { self.every };
-        (!self.written.is_empty()).then(|| self.written.clone())
+        (self.written != ChannelPositions::default()).then(|| self.written.clone())
     }
 
     /// The positions are committed.

@@ -311,6 +311,9 @@ impl PositionFile {
                 // A release without `all` refuses such a file.
                 let key = if matches!(self.scope, Scope::All(_)) { "all" } else { "pattern" };
                 let mut value = json!({ key: pattern, "channels": channels });
+                for (node, place) in positions.places() {
+                    value["deletions"][node.to_string()] = place.into();
+                }
                 push_end(&mut value, *unterminated, *length);
                 return Some(value);
             }
@@ -416,6 +419,9 @@ fn pattern_from_json(value: &Value) -> Option<Saved> {
             saved.files.insert(entry.channel.clone(), FileEnd { length, unterminated: entry.unterminated });
         }
         saved.positions.set_on(entry.holder, entry.channel, entry.position);
+    }
+    for (node, place) in value["deletions"].as_object().into_iter().flatten() {
+        saved.positions.set_place(node.parse().ok()?, Some(place.as_u64()?));
     }
     Some(saved)
 }

@@ -37,6 +37,7 @@ pub async fn run(
     on_event: impl Fn(Event) + Send + Sync + 'static,
 ) -> Result<()> {
     let (mut selection, mut stop) = (selection.clone(), pin!(stop));
+    selection.reports_deletions = true;
     // Only the position file fits the length of the output, so it has to decide where to begin.
     if let Some(cursor) = selection.cursor.take_if(|_| options.position.is_some()) {
         selection.trailing_cursor = Some(cursor);
@@ -61,7 +62,6 @@ pub async fn run(
             },
         }
     };
-    export.last_events().await.into_iter().for_each(|event| report(event, &events));
     export.write()?;
     let commit = export.finish()?;
     let committed = match selection.cursor {
@@ -85,7 +85,10 @@ async fn advance(
     match export.step(&mut AllRecords).await? {
         Step::Taken | Step::Idle => {}
         Step::CommitIsDue => report_move(trail(export.commit()?).await, events)?,
-        Step::Loss(error) => events.report(Event::Loss(error)),
+        Step::Loss(error) => events.report(match error.channel() {
+            Some(channel) if error.kind() == ErrorKind::Deleted => Event::ChannelDeleted(channel.clone()),
+            _ => Event::Loss(error),
+        }),
         Step::Failed(error) => events.report(Event::Failed(error)),
         Step::Event(event) => report(event, events),
         Step::EndAfterMove => {
@@ -99,15 +102,9 @@ async fn advance(
 }
 
 fn report(event: netchan::Event, events: &Events) {
-    use netchan::Event::{HolderLost, Left, Lost, Recreated, Unavailable};
-    match event {
-        Lost { why, .. } | HolderLost { why, .. } | Unavailable { why, .. } => {
-            events.report(Event::Retrying(why))
-        }
-        Recreated { channel } | Left { channel, is_deleted: true } => {
-            events.report(Event::ChannelDeleted(channel))
-        }
-        _ => {}
+    use netchan::Event::{HolderLost, Lost, Unavailable};
+    if let Lost { why, .. } | HolderLost { why, .. } | Unavailable { why, .. } = event {
+        events.report(Event::Retrying(why));
     }
 }
 

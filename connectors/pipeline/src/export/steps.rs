@@ -371,18 +371,6 @@ impl<'a> Export<'a> {
         self.cursor = None;
     }
 
-    /// Returns the events about deleted channels that no step has returned, because records were always at hand. Nothing else tells
-    /// that their records may be missing.
-    pub async fn last_events(&mut self) -> Vec<Event> {
-        let mut events = Vec::new();
-        while let Poll::Ready(Some(event)) = poll_fn(|cx| Poll::Ready(self.source.poll_event(cx))).await {
-            if matches!(event, Event::Recreated { .. } | Event::Left { is_deleted: true, .. }) {
-                events.push(event);
-            }
-        }
-        events
-    }
-
     /// Closes the output, and returns the last commit. It writes no records, so that it can follow a failed write too.
     ///
     /// # Errors

@@ -109,6 +109,7 @@ impl<'a> Query<'a> {
     pub fn new(node: &'a Node, selection: &Selection) -> Query<'a> {
         let mut selection = selection.clone();
         (selection.follows, selection.waits, selection.cursor) = (false, None, None);
+        (selection.trailing_cursor, selection.reports_deletions) = (None, false);
         selection.merge = Some(Duration::ZERO);
         Query { node, selection, answer_time: Duration::MAX, on_event: Box::new(drop) }
     }

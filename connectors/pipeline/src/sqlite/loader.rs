@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use netchan::{ChannelPositions, CursorName, Filter, Position, Received};
+use netchan::{ChannelPositions, CursorName, Filter, LogId, Position, Received};
 use netchan_formats::FieldPath;
 
 use super::held::Held;
@@ -259,6 +259,18 @@ impl Loader {
     /// The database cannot be written.
     pub fn forget(&self) -> Result<()> {
         self.table.forget(&self.saved)
+    }
+
+    /// Deletes the position in a log that is gone, or channels that come and go would fill the table.
+    pub(super) fn forget_log(&mut self, log: LogId) -> Result<()> {
+        let mut gone = self.saved.own.clone();
+        gone.retain(|_, _, position| position.log == log);
+        if !gone.is_empty() {
+            self.table.forget_positions(&gone)?;
+            self.saved.own.retain(|_, _, position| position.log != log);
+            self.saved.start.retain(|_, _, position| position.log != log);
+        }
+        Ok(())
     }
 
     /// Counts the rows in the table of rejects.

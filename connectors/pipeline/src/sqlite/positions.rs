@@ -1,4 +1,5 @@
-//! The table `netchan_positions`: how far each channel is loaded into each table.
+//! The table `netchan_positions`: how far each channel is loaded into each table. `netchan_deletions` beside it has how far the deleted
+//! channels of each node were reported.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use crate::by::By;
 use crate::error::{Error, Result};
 
 pub(super) const TABLE: &str = "netchan_positions";
+const PLACES: &str = "netchan_deletions";
 
 // The parts of `Source::options`. They are a stored format, which is spelt as the program's options are.
 const KEY_FIELD: &str = "--key-field ";
@@ -68,7 +70,10 @@ impl Saved {
 
     /// Returns whether saving `positions` would change nothing.
     pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
+        // A place alone does not create the database.
+        let is_new = self.own == ChannelPositions::default();
         positions.iter().all(|(channel, position)| self.own.get_in(channel, position.log) == Some(*position))
+            && (is_new || positions.places().all(|place| self.own.places().any(|own| own == place)))
             && self
                 .own
                 .entries()
@@ -96,6 +101,9 @@ pub(super) fn create(connection: &Connection) -> Result<()> {
 /// Deletes the positions of all sources of a table.
 pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
     connection.execute("DELETE FROM netchan_positions WHERE name = ?1", [table])?;
+    if connection.table_exists(None::<&str>, PLACES)? {
+        connection.execute("DELETE FROM netchan_deletions WHERE name = ?1", [table])?;
+    }
     Ok(())
 }
 
@@ -130,10 +138,53 @@ impl Source {
 
     /// Deletes the positions that this source has `saved`.
     pub(super) fn forget(&self, connection: &Connection, table: &str, saved: &Saved) -> Result<()> {
+        self.write_places(connection, table, &ChannelPositions::default())?;
         self.delete(connection, table, &saved.own)
     }
 
-    fn delete(&self, connection: &Connection, table: &str, positions: &ChannelPositions) -> Result<()> {
+    /// Tells this source from others in `netchan_deletions`.
+    fn description(&self) -> String {
+        format!("{} {} {}", self.node.as_deref().unwrap_or("--all"), self.pattern, self.options)
+    }
+
+    fn read_places(&self, connection: &Connection, table: &str, saved: &mut Saved) -> Result<()> {
+        if !connection.table_exists(None::<&str>, PLACES)? {
+            return Ok(());
+        }
+        let mut select = connection
+            .prepare("SELECT node, place FROM netchan_deletions WHERE (name, source) = (?1, ?2)")?;
+        let mut rows = select.query((table, self.description()))?;
+        while let Some(row) = rows.next()? {
+            let (node, place): (String, i64) = (row.get(0)?, row.get(1)?);
+            if let Ok(node) = node.parse() {
+                saved.own.set_place(node, Some(place.cast_unsigned()));
+                saved.start.set_place(node, Some(place.cast_unsigned()));
+            }
+        }
+        Ok(())
+    }
+
+    fn write_places(&self, connection: &Connection, table: &str, positions: &ChannelPositions) -> Result<()> {
+        connection.execute_batch(
+            "CREATE TABLE IF NOT EXISTS netchan_deletions (name TEXT COLLATE NOCASE, source TEXT, node TEXT, place INTEGER,
+                PRIMARY KEY (name, source, node))",
+        )?;
+        let source = self.description();
+        connection
+            .execute("DELETE FROM netchan_deletions WHERE (name, source) = (?1, ?2)", (table, &source))?;
+        for (node, place) in positions.places() {
+            let row = (table, &source, node.to_string(), place.cast_signed());
+            connection.execute("INSERT INTO netchan_deletions VALUES (?1, ?2, ?3, ?4)", row)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(
+        &self,
+        connection: &Connection,
+        table: &str,
+        positions: &ChannelPositions,
+    ) -> Result<()> {
         let mut delete = connection.prepare(
             "DELETE FROM netchan_positions WHERE (name, node, channel, options) = (?1, ?2, ?3, ?4)",
         )?;
@@ -179,6 +230,7 @@ impl Source {
             }
             saved.start.set_on(holder, channel, position);
         }
+        self.read_places(connection, table, &mut saved)?;
         Ok(saved)
     }
 
@@ -197,6 +249,11 @@ impl Source {
             let mut gone = saved.own.clone();
             gone.retain(|holder, channel, _| positions.get_on(holder, channel).is_none());
             self.delete(connection, table, &gone)?;
+        }
+        if positions.places().next().is_some()
+            && (saved.is_outdated || !positions.places().eq(saved.own.places()))
+        {
+            self.write_places(connection, table, positions)?;
         }
         let mut insert =
             connection.prepare("INSERT OR REPLACE INTO netchan_positions VALUES (?1, ?2, ?3, ?4, ?5)")?;

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::mem;
 use std::time::Duration;
 
-use netchan::{ErrorKind, Node, Pattern, Position, Received, Start, Target};
+use netchan::{ChannelPositions, ErrorKind, Node, Pattern, Position, Received, Start, Target};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
@@ -40,6 +40,7 @@ impl Loader {
         selection.patience = options.patience;
         selection.follows = options.follows;
         selection.filter = options.filter;
+        selection.reports_deletions = true;
         selection.trailing_cursor = options.trailing_cursor;
         let channel = options.target.parse().ok().filter(|_| !selection.is_of_many());
         let mut load = Load { loader: self, node, selection, channel, on_event };
@@ -113,7 +114,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
     /// Loads from the saved positions on.
     async fn receive(&mut self) -> Result<Ended> {
         // A new table is to get all records, also of a node that has returned.
-        let start = Some(self.loader.start()).filter(|start| !start.is_empty());
+        let start = Some(self.loader.start()).filter(|start| *start != ChannelPositions::default());
         let mut source = Source::open_pattern(self.node, &self.selection, start).await?;
         let (mut seen, mut ticks) = (Seen::default(), interval_at(Instant::now() + TICK, TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -151,6 +152,13 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
                 yield_now().await;
             }
             Ok(Next::Event(event)) => return Ok(self.see(event, source, seen).await),
+            // A gap has come before it if records were not loaded. Without a cause, the log is gone for certain.
+            Ok(Next::Loss(error)) if error.kind() == ErrorKind::Deleted => {
+                if let Some(log) = error.log().filter(|_| error.why().is_none()) {
+                    self.release(source).await?;
+                    self.transact(|loader| loader.forget_log(log)).await?;
+                }
+            }
             Ok(Next::Loss(error)) => {
                 // It is noted before any record that is sent again, which could otherwise undo a correction.
                 if let Some(end) = rolled_back_to(&error, source) {

@@ -103,6 +103,11 @@ impl Table {
         self.source.forget(&self.connect(OpenFlags::empty())?, &self.name, saved)
     }
 
+    /// Deletes some of the saved positions.
+    pub(super) fn forget_positions(&self, positions: &ChannelPositions) -> Result<()> {
+        self.source.delete(&self.connect(OpenFlags::empty())?, &self.name, positions)
+    }
+
     /// Notes that a channel has lost its records from this position on, so that they undo no correction if they are sent again.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ChannelName, ChannelPositions, CursorName, Error, Event, Node, Offset, Position};
+use netchan::{ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position};
 use netchan_pipeline::Error::OutputClosed;
 use netchan_pipeline::Source;
 use netchan_pipeline::export::{Export, Exporter, Step};
@@ -17,8 +17,7 @@ use tokio::time::Instant;
 
 use self::records::Records;
 use super::last::Bound;
-use super::losses;
-use super::source::selection;
+use super::source::with_losses;
 use crate::args;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
@@ -167,15 +166,12 @@ impl<'a> Receiving<'a> {
                 Step::EndAfterMove => {
                     self.commit().await?;
                     if self.records.left != Some(0) {
-                        self.export.reopen_source(node, selection(&losses::with_marked(args))).await?;
+                        self.export.reopen_source(node, with_losses(args)).await?;
                     }
                 }
                 Step::Event(event) => self.report_event(&event),
             }
             self.progress.set(self.records.received);
-        }
-        for event in self.export.last_events().await {
-            events::print(&event, &self.target, self.status);
         }
         self.export.write()?;
         self.progress.set(self.records.received);
@@ -230,10 +226,17 @@ impl<'a> Receiving<'a> {
             self.records.bound = None;
         }
         self.timeout.see(event, Instant::now());
-        events::print(event, &self.target, self.status);
+        // Deletions come in order with the records.
+        if !matches!(event, Event::Recreated { .. } | Event::Left { is_deleted: true, .. }) {
+            events::print(event, &self.target, self.status);
+        }
     }
 
     fn report_loss(&mut self, error: Error) -> Result<()> {
+        if let (ErrorKind::Deleted, Some(channel)) = (error.kind(), error.channel()) {
+            events::print_deleted(channel, error.why().is_none(), self.status);
+            return Ok(());
+        }
         let exit = events::print_missing(error, &self.target, self.status)?;
         if let (Exit::Truncated, Some(output)) = (exit, &self.output) {
             self.status.warn_often(
