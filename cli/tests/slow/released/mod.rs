@@ -2,6 +2,7 @@
 //!
 //! If a test fails, read the old state again: a sample never changes.
 
+mod c293ab1d;
 mod cd9c3356;
 mod followed;
 mod r09152409;
