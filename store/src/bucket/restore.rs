@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use netchan_proto::bucket::BucketStatus;
-use netchan_proto::{Pattern, Timestamp};
+use netchan_proto::{ChannelName, Pattern, Settings, Timestamp};
 
 use super::follower::Goal;
 use super::options::{Bucket, BucketOptions};
@@ -72,16 +72,28 @@ impl Restore {
         disk: Arc<dyn Disk>,
         progress: &mut dyn FnMut(&BucketStatus),
     ) -> Result<Restored, StoreError> {
-        let is_earlier = self.selection.wanted.at.is_some();
+        let (is_earlier, salvages) = (self.selection.wanted.at.is_some(), self.selection.wanted.salvages);
         let selection = Some(self.selection).filter(|selection| *selection != Selection::default());
         let mut restored = download(Arc::clone(&disk), &self.options, Goal::Restore, selection, progress)?;
         // The expiry is in the state log, which can only be opened once the directory is complete and has left the bucket.
         if is_earlier {
-            let store = Store::open_with(disk, StoreOptions::default(), true)?; // without upkeep
-            let lifted = store.lift_expiry();
-            store.close();
-            restored.lifted_expiry = lifted?;
+            match lift_expiry(disk) {
+                Ok(lifted) => restored.lifted_expiry = lifted,
+                // The report of what is lost matters more, and another call could not give it.
+                Err(error) if salvages => {
+                    tracing::warn!(%error, "cannot lift the expiry of the salvaged channels")
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(restored)
     }
+}
+
+fn lift_expiry(disk: Arc<dyn Disk>) -> Result<Vec<(ChannelName, Settings)>, StoreError> {
+    // As for a renewal of ids, only the state log is used, and no upkeep runs.
+    let store = Store::open_with(disk, StoreOptions::default(), true)?;
+    let lifted = store.lift_expiry();
+    store.close();
+    lifted
 }
