@@ -329,7 +329,7 @@ mod tests {
             Some(
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
             ) => "1s",
-            Some("heartbeat" | "peer-timeout") => "20s",
+            Some("heartbeat" | "peer-timeout" | "expire-idle") => "20s",
             Some("max-peer-memory") => "1M",
             _ => "1",
         };
