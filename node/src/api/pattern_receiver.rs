@@ -16,7 +16,7 @@ use crate::api::PatternBuilder;
 use crate::api::blocking::BlockingRuntime;
 use crate::api::failure::Failure;
 use crate::api::handles::Handles;
-use crate::api::receiver::{at_once, out_of_line, take_arrived};
+use crate::api::receiver::{at_once, before_gap, out_of_line, take_arrived};
 use crate::api::time_limit::time_left;
 use crate::api::{Receiver, blocking};
 use crate::client::pattern::{ChannelPositions, Received};
@@ -211,7 +211,13 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// missing, and are then read from their first record. Until the channels are known, these are the
     /// positions that the receiver itself resumed with.
     pub fn positions(&self) -> ChannelPositions {
-        self.look().positions()
+        let (mut positions, pending) = (self.look().positions(), self.pending_error.as_ref());
+        if let Some((channel, log)) = pending.and_then(|error| error.channel().zip(error.log()))
+            && let Some(position) = positions.get_in(channel, log)
+        {
+            positions.set(channel.clone(), before_gap(position, pending));
+        }
+        positions
     }
 
     /// The position after the last returned record of one channel, if [`positions`](Self::positions) has it.
@@ -221,12 +227,14 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
 
     /// Like [`position`](Self::position), also with [all holders](PatternBuilder::all): pass [that of a record](netchan_proto::Record::holder).
     pub fn position_on(&self, holder: Option<&Holder>, channel: &ChannelName) -> Option<Position> {
-        self.look().position(holder, channel)
+        Some(before_gap(self.look().position(holder, channel)?, self.pending_error.as_ref()))
     }
 
     async fn committed(&mut self, positions: Option<&ChannelPositions>) -> Result<(), Error> {
+        let has_loss = self.pending_error.as_ref().is_some_and(|error| error.kind().is_loss());
+        let before_loss = (positions.is_none() && has_loss).then(|| self.positions());
         let driver = self.driver();
-        driver.commit(positions);
+        driver.commit(positions.or(before_loss.as_ref()));
         let outcome = poll_fn(|cx| driver.poll_until(cx, PatternDriver::take_outcome)).await;
         if !self.look().has_ended() {
             // Also after the end, if a cursor was moved: its channel is read from there.

@@ -273,7 +273,7 @@ impl<Rt: Runtime> Receiver<Rt> {
     /// The position after the last record that was returned. [`Start::Resume`] continues there. `None` until
     /// the starting point is known.
     pub fn position(&self) -> Option<Position> {
-        self.look().machine.position()
+        Some(before_gap(self.look().machine.position()?, self.pending_error.as_ref()))
     }
 
     /// Moves the [cursor](crate::ReceiverBuilder::cursor) to `position`, which says that all records before
@@ -455,6 +455,14 @@ pub(crate) fn at_once<T>(
     match poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(next) => next,
         Poll::Pending => Err(Error::new(ErrorKind::TimedOut, "no record is there yet")),
+    }
+}
+
+/// Moves a position back before a gap that has followed a batch and is not returned yet. A commit would otherwise hide it for good.
+pub(crate) fn before_gap(position: Position, pending: Option<&Error>) -> Position {
+    match pending.filter(|error| error.log() == Some(position.log)).map(Error::kind) {
+        Some(ErrorKind::Gap { from, .. }) => Position { offset: from.min(position.offset), ..position },
+        _ => position,
     }
 }
 
