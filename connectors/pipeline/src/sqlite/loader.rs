@@ -1,6 +1,7 @@
 //! A load from its options to its last transaction.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -132,6 +133,8 @@ pub struct Loader {
     table: Table,
     saved: Saved,
     held: Held,
+    /// The logs that were reported as deleted, and may still have a position.
+    pub(super) deleted: BTreeSet<LogId>,
     /// The saved positions do not count, and no new one is saved yet.
     is_from_start: bool,
     /// The inode and the time of the file when its position was last checked.
@@ -157,6 +160,7 @@ impl Loader {
             table,
             saved,
             held: Held::default(),
+            deleted: BTreeSet::new(),
             is_from_start,
             checked: None,
         })
@@ -187,7 +191,7 @@ impl Loader {
 
     /// Returns where a new receiver has to begin. It gets the held records again, so these are dropped.
     pub fn start(&mut self) -> ChannelPositions {
-        (self.held, self.checked) = Default::default();
+        (self.held, self.deleted, self.checked) = Default::default();
         if self.is_from_start { ChannelPositions::default() } else { self.saved.start.clone() }
     }
 
@@ -261,15 +265,21 @@ impl Loader {
         self.table.forget(&self.saved)
     }
 
-    /// Deletes the position in a log that is gone, or channels that come and go would fill the table.
-    pub(super) fn forget_log(&mut self, log: LogId) -> Result<()> {
+    /// Deletes the positions in the logs that are gone, or channels that come and go would fill the table. Call it right after a save.
+    pub(super) fn forget_deleted(&mut self) -> Result<()> {
+        // While records are held, the place after these deletions is not saved, and the next run needs the positions.
+        if self.deleted.is_empty() || !self.held.is_empty() {
+            return Ok(());
+        }
         let mut gone = self.saved.own.clone();
-        gone.retain(|_, _, position| position.log == log);
+        gone.retain(|_, _, position| self.deleted.contains(&position.log));
         if !gone.is_empty() {
             self.table.forget_positions(&gone)?;
-            self.saved.own.retain(|_, _, position| position.log != log);
-            self.saved.start.retain(|_, _, position| position.log != log);
         }
+        for positions in [&mut self.saved.own, &mut self.saved.start] {
+            positions.retain(|_, _, position| !self.deleted.contains(&position.log));
+        }
+        self.deleted.clear();
         Ok(())
     }
 

@@ -154,10 +154,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             Ok(Next::Event(event)) => return Ok(self.see(event, source, seen).await),
             // A gap has come before it if records were not loaded. Without a cause, the log is gone for certain.
             Ok(Next::Loss(error)) if error.kind() == ErrorKind::Deleted => {
-                if let Some(log) = error.log().filter(|_| error.why().is_none()) {
-                    self.release(source).await?;
-                    self.transact(|loader| loader.forget_log(log)).await?;
-                }
+                self.loader.deleted.extend(error.log().filter(|_| error.why().is_none()));
             }
             Ok(Next::Loss(error)) => {
                 // It is noted before any record that is sent again, which could otherwise undo a correction.
@@ -168,6 +165,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             }
             Ok(Next::End) => {
                 self.release(source).await?;
+                self.transact(Loader::forget_deleted).await?;
                 source.trail(self.loader.stored()).await?;
                 return Ok(Some(Ended::Done));
             }
@@ -227,6 +225,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             // Gaps and the filter move the positions without records.
             self.load(&[], source).await?;
         }
+        self.transact(Loader::forget_deleted).await?;
         // The node may delete what the cursor has passed, so that follows the database and not the receiver.
         source.trail(self.loader.stored()).await?;
         Ok(None)

@@ -105,7 +105,10 @@ impl Table {
 
     /// Deletes some of the saved positions.
     pub(super) fn forget_positions(&self, positions: &ChannelPositions) -> Result<()> {
-        self.source.delete(&self.connect(OpenFlags::empty())?, &self.name, positions)
+        let mut connection = self.connect(OpenFlags::empty())?;
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        self.source.delete(&transaction, &self.name, positions)?;
+        Ok(transaction.commit()?)
     }
 
     /// Notes that a channel has lost its records from this position on, so that they undo no correction if they are sent again.
