@@ -76,8 +76,7 @@ impl Rights {
 
     /// What is certainly permitted for all channels that match `pattern`. A rule counts if it has the same pattern, if it ends in
     /// `/**` and `pattern` is below that, or if `pattern` means one channel.
-    #[must_use]
-    pub fn on_all(&self, pattern: &Pattern) -> Permissions {
+    pub(crate) fn on_all(&self, pattern: &Pattern) -> Permissions {
         let text = pattern.as_str();
         if let Ok(channel) = ChannelName::new(text.split_once('@').map_or(text, |(base, _)| base)) {
             return self.on(&channel);

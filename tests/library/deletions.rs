@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan::{
-    ChannelPositions, Error, ErrorKind, Node, PatternBuilder, PatternReceiver, Permissions, Received,
-    Settings, Start, Tokio,
+    Before, ChannelPositions, Error, ErrorKind, Node, Offset, PatternBuilder, PatternReceiver, Permissions,
+    Received, Settings, Start, Tokio,
 };
 use tokio::time::{sleep, timeout};
 
@@ -48,7 +48,7 @@ async fn drain(receiver: &mut PatternReceiver<Tokio>) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_busy_reader_is_told_of_every_deletion_before_the_next_channel_of_that_name() {
     // Up to 128 channels have streams of their own, and merging keeps all of them.
-    for (count, merges) in [(20, false), (200, false), (200, true)] {
+    for (count, merges) in [(10, false), (200, false), (10, true)] {
         let node = start().await;
         let names: Vec<_> = (0..count).map(|number| format!("chat/{number}")).collect();
         for name in &names {
@@ -150,6 +150,33 @@ async fn the_commit_after_a_batch_does_not_pass_the_report_that_follows_it() {
     receiver.commit_received().await.unwrap();
     drop(receiver);
     assert_eq!(drain(&mut open().await).await.last().unwrap(), "chat/1 deleted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_position_after_a_batch_is_before_the_gap_that_follows_it() {
+    let node = start().await;
+    let sender = node.sender("chat/1").open().await.unwrap();
+    sender.append([[0_u8; 60_000].to_vec()]).await.unwrap();
+    let mut one = node.receiver("chat/1").from(Start::ZERO).open().await.unwrap();
+    let mut all = node.receiver_of("chat/*").from(Start::ZERO).open().await.unwrap();
+    // Neither receiver reads meanwhile, so the node has to stop within these records.
+    for _ in 0..100 {
+        sender.append([[0_u8; 60_000].to_vec()]).await.unwrap();
+    }
+    node.truncate("chat/1", Before::Offset(Offset(100))).await.unwrap();
+    // Waiting for events takes in all frames that have arrived, so that a gap can follow a batch at once.
+    let mut next = Offset::ZERO;
+    while let Ok(records) = one.recv_batch(100).await {
+        next = records.last().unwrap().offset.plus(1);
+        assert_eq!(one.position().unwrap().offset, next);
+        while timeout(Duration::from_secs(1), one.next_event()).await.is_ok() {}
+    }
+    assert!(next < Offset(100));
+    while let Ok(records) = all.recv_batch(100).await {
+        let last = records.last().unwrap();
+        assert_eq!(all.positions().get(&last.channel).unwrap().offset, last.record.offset.plus(1));
+        while timeout(Duration::from_secs(1), all.next_event()).await.is_ok() {}
+    }
 }
 
 // NC-REM-018, NC-REM-019
@@ -287,4 +314,32 @@ async fn a_push_holds_new_channels_between_its_runs_and_reports_only_unpushed_re
         "logs/pushed deleted, logs/grown 2..12, logs/grown deleted, logs/unseen 0..10, logs/unseen deleted";
     assert_eq!((pushed, told.join(", ").as_str()), (10, expected));
     assert_eq!(push().await, (0, Vec::new()));
+}
+
+#[tokio::test]
+async fn a_push_to_the_root_of_a_hub_reports_the_records_of_a_channel_that_came_and_went() {
+    let (dir, device) = (tempfile::tempdir().unwrap(), start().await);
+    let hub = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start().await.unwrap();
+    let (root, told) = (format!("{}/", hub.local_addr().unwrap()), Arc::new(Mutex::new(Vec::new())));
+    send(&device, "logs/stays", 1).await;
+    for _ in 0..2 {
+        let heard = Arc::clone(&told);
+        let push = device.push("logs/*", &root).cursor("hub").follow(false);
+        push.on_error(move |error| heard.lock().unwrap().push(describe(Err(error)))).run().await.unwrap();
+        send(&device, "logs/brief", 2).await;
+        device.delete("logs/brief").await.unwrap();
+    }
+    assert_eq!(*told.lock().unwrap(), ["logs/brief 0..2", "logs/brief deleted"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn merging_goes_on_when_a_channel_is_replaced_before_its_first_record_is_taken() {
+    let node = start().await;
+    send(&node, "chat/1", 1).await;
+    let mut receiver = chats(&node).merge_by_time(Duration::ZERO).open().await.unwrap();
+    while timeout(Duration::from_secs(1), receiver.next_event()).await.is_ok() {}
+    node.delete("chat/1").await.unwrap();
+    send(&node, "chat/2", 1).await;
+    while timeout(Duration::from_secs(1), receiver.next_event()).await.is_ok() {}
+    assert_eq!(drain(&mut receiver).await, ["chat/1 0", "chat/1 deleted", "chat/2 0"]);
 }

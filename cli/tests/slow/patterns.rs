@@ -361,3 +361,30 @@ fn a_channel_that_was_deleted_between_two_runs_is_named_once() {
     assert!(said.matches("s/b was deleted").count() == 1 && !said.contains("s/a"), "{said}");
     assert_eq!(run(), "");
 }
+
+#[test]
+fn commands_exit_with_3_only_for_the_unread_records_of_deleted_channels() {
+    let dir = TestDir::new();
+    let commands = [
+        "recv s/* --from earliest --no-follow --position at",
+        "recv s/* --from earliest --no-follow --cursor c",
+        "copy s/* copies/ --cursor hub",
+        "load s/* db --table t --key-field id",
+    ];
+    let run = |code| commands.map(|command| dir.run(command).code(code).stderr);
+    for channel in ["s/stays", "s/read", "s/grown"] {
+        send(&dir, channel, &[r#"{"id":1}"#]);
+    }
+    run(0);
+    dir.run("rm s/read --yes").success();
+    run(0);
+    for channel in ["s/grown", "s/unseen"] {
+        send(&dir, channel, &[r#"{"id":2}"#]);
+        dir.run(&format!("rm {channel} --yes")).success();
+    }
+    for said in run(3) {
+        assert!(said.contains("s/grown: the record at offset 1 is gone"), "{said}");
+        assert!(said.contains("s/unseen: the record at offset 0 is gone"), "{said}");
+    }
+    assert!(run(0).iter().all(|said| !said.contains("deleted")));
+}

@@ -85,6 +85,7 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
         filter(filter: impl AsRef<str>);
         cursor(name: impl AsRef<str>);
         trailing_cursor(name: impl AsRef<str>);
+        report_deletions();
         merge_by_time(window: Duration);
         give_up_after(time: Duration);
         over<S: FromStream>(stream: S, side: Side);

@@ -126,7 +126,7 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
         }
         Request::PatternCursor(asked) => {
             // It would hold for ever the channels that its receiver cannot see.
-            if !rights.on_all(&asked.pattern).has(Permissions::READ.and(Permissions::CURSORS)) {
+            if !rights.sees_all_of(Permissions::CURSORS, &asked.pattern) {
                 let text = "the token lacks the rights `read` and `cursors` for some channels of the pattern";
                 return Err(ErrorFrame::new(ErrorCode::PERMISSION, text));
             }

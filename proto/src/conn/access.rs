@@ -4,6 +4,7 @@
 
 use super::Event;
 use crate::error_code::ErrorCode;
+use crate::pattern::Pattern;
 use crate::permissions::Permissions;
 use crate::rights::Rights;
 use crate::types::ChannelName;
@@ -59,6 +60,11 @@ impl Rights {
     /// Whether the peer sees all channels in a list that takes the right `needed`, also those that don't exist yet.
     pub fn sees_all(&self, needed: Permissions) -> bool {
         self.shows(needed, self.everywhere())
+    }
+
+    /// Like [`sees_all`](Self::sees_all), for the channels that match `pattern`. It is false unless one rule covers them all.
+    pub fn sees_all_of(&self, needed: Permissions, pattern: &Pattern) -> bool {
+        self.shows(needed, self.on_all(pattern))
     }
 
     /// A peer that may read some channels only sees no others, whatever else it may do.

@@ -69,8 +69,9 @@ fn every_setting_can_be_made_after_typed_and_partitions() {
     ] {
         let own: BTreeSet<_> =
             read(file).split("pub fn ").skip(1).map(name).filter(|it| it != "open").collect();
-        let list = settings.split_once(&format!("settings! {{ {builder}:")).unwrap().1;
-        let forwarded: BTreeSet<_> = list.split_once('}').unwrap().0.trim().lines().map(name).collect();
+        let head = format!("settings! {{ {builder}:");
+        let lists = settings.split(&head).skip(1).map(|list| list.split_once('}').unwrap().0);
+        let forwarded: BTreeSet<_> = lists.flat_map(|list| list.trim().lines()).map(name).collect();
         assert_eq!(forwarded, own, "{builder}");
     }
 }

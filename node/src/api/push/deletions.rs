@@ -149,7 +149,8 @@ impl<Rt: Runtime> Push<Rt> {
             return Some(pushed);
         }
         let known = deleted.cursor.unwrap_or_default();
-        if known == Offset::ZERO && deleted.name.as_str().starts_with(&self.prefix) {
+        let is_one_node = self.hub == self.source || lock(&self.progress).has_met_own_copy;
+        if is_one_node && known == Offset::ZERO && deleted.name.as_str().starts_with(&self.prefix) {
             return None;
         }
         if deleted.end.is_none_or(|end| end <= known) {

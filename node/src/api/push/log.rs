@@ -32,6 +32,7 @@ impl<Rt: Runtime> Push<Rt> {
         is_loss_told: &mut bool,
     ) -> Result<Option<Publisher>, Error> {
         if self.is_a_copy(log).await? {
+            lock(&self.progress).has_met_own_copy = true;
             return Ok(None);
         }
         // The sender declares the codec as it opens, which saves a round trip to the hub. A receiver could tell it too, but would

@@ -23,6 +23,8 @@ pub(super) struct Progress {
     missing: BTreeMap<LogId, Option<ChannelName>>,
     /// The logs whose deletion was reported, as long as a list from before it may bring them back.
     reported: BTreeSet<LogId>,
+    /// A listed log was one of the push's copies, so the hub is the source's own node.
+    pub(super) has_met_own_copy: bool,
     /// When to renew the pattern cursor.
     pub(super) hold_due: Instant,
     /// The last change of a cursor has failed, and that was reported.

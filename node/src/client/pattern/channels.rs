@@ -44,7 +44,7 @@ impl PatternCore {
             let known = (self.channels.len() + watched.channels.len()).min(self.announced_slots());
             self.opens_left = (self.opens_left + 2 * watched.channels.len()).min(MAX_OPENS + 2 * known);
         }
-        self.next_round(); // the node sends this frame for a deletion too
+        self.expect_deletion(); // the node sends this frame for one too
         for created in watched.channels {
             self.on_announced(&ChannelEnd::new(created.name, created.log), now);
         }
@@ -60,7 +60,7 @@ impl PatternCore {
             end.log == LogId::NONE || self.channels.get(&end.name).is_some_and(|known| known.log != end.log)
         };
         if ends.complete || ends.channels.is_empty() || ends.channels.iter().any(is_deleted) {
-            self.next_round();
+            self.expect_deletion();
         }
         ends.channels.iter().for_each(|announced| self.on_announced(announced, now));
         self.max_active = self.max_active.min(self.announced_slots());

@@ -26,6 +26,8 @@ pub(super) struct CursorCommits {
     /// Whether matching channels had the cursor before this receiver was opened. `None`: not known yet.
     pub(super) were_used: Option<bool>,
     pub(super) search: Option<CursorSearch>,
+    /// The request that creates the placeholder. A program that ended before its reply would take its next run for the first.
+    pub(super) placeholder: Option<StreamId>,
     /// The user sought another start, which applies in place of the cursors' positions.
     pub(super) has_sought: bool,
     /// Channels that were reported as deleted, so that their cursors can move to a new log without another report.
@@ -296,7 +298,7 @@ impl PatternCore {
 
     /// The connection is gone, and the commits that were sent on it have no outcome yet.
     pub(super) fn forget_commit_requests(&mut self) {
-        self.commits.search = None;
+        (self.commits.search, self.commits.placeholder) = (None, None);
         for name in &self.commits.unanswered {
             if let Some(paused) = self.channels.get_mut(name).and_then(|channel| channel.paused.as_mut()) {
                 paused.on_stream_lost();
@@ -381,6 +383,7 @@ impl PatternCore {
             // A receiver that does not follow must not end before the reply.
             let awaited = stream.filter(|_| !self.options.follow);
             self.commits.search = awaited.map(|stream| CursorSearch { stream, request });
+            self.commits.placeholder = stream.filter(|_| self.options.follow);
         }
     }
 

@@ -140,6 +140,14 @@ impl PatternCore {
         })
     }
 
+    /// The node has hinted at a deletion. A receiver that is about to end leaves it to its next run, or a steady turnover would keep it
+    /// from ending. It still asks about the logs that it finds missing.
+    pub(super) fn expect_deletion(&mut self) {
+        if !self.is_listed || (self.options.follow && !self.is_end_time_over) {
+            self.next_round();
+        }
+    }
+
     /// Notes that the log of a channel is gone, which is about to be forgotten or replaced. `position` is that of its stream, if it had one.
     pub(super) fn note_gone(&mut self, name: &ChannelName, stream: Option<(Start, Option<Position>)>) {
         let Some(channel) = self.channels.get(name).filter(|_| self.reports.is_some()) else { return };

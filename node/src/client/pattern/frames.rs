@@ -58,6 +58,9 @@ impl PatternCore {
                 self.on_ends(&ends, now);
             }
             Frame::Reply(id, reply) if self.commits.is_search(id) => self.on_cursors(&reply, now),
+            Frame::Reply(id, _) | Frame::StreamError(id, _) if self.commits.placeholder == Some(id) => {
+                self.commits.placeholder = None;
+            }
             Frame::Reply(id, _) if self.hold.is_request(id) => self.on_hold_answer(None, now),
             Frame::StreamError(id, error) if self.hold.is_request(id) => {
                 self.on_hold_answer(Some(&error), now)

@@ -25,6 +25,8 @@ impl PatternCore {
             }
             // The earliest record of all may be in a channel that is not open yet.
             self.can_merge |= self.is_listed && (self.queue.is_empty() || self.active >= self.max_active);
+            // A channel that waits while others are open is a later one, and its report may wait for one of their records.
+            self.can_merge |= self.active > 0 && self.awaits_reports();
             if !self.can_merge {
                 return None;
             }

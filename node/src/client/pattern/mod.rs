@@ -356,7 +356,11 @@ impl PatternCore {
     pub fn is_settled(&self) -> bool {
         self.is_settled
             || !matches!(self.phase, Phase::Reading)
-            || (self.is_listed && self.index.unsettled == 0 && !self.hold.is_asking() && !self.awaits_round())
+            || (self.is_listed
+                && self.index.unsettled == 0
+                && self.commits.placeholder.is_none()
+                && !self.hold.is_asking()
+                && !self.awaits_round())
     }
 
     /// Returns true if the next channel is opened once the node has listed its deletions.

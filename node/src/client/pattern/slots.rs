@@ -63,7 +63,7 @@ impl PatternCore {
     }
 
     /// Returns true if the deletion of the next channel's predecessor may still have to be reported.
-    fn awaits_reports(&self) -> bool {
+    pub(super) fn awaits_reports(&self) -> bool {
         let next = || self.queue.front().and_then(|name| self.channels.get(name));
         self.reports.as_ref().is_some_and(|reports| next().is_some_and(|next| next.round > reports.done))
     }

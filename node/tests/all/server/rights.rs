@@ -81,6 +81,11 @@ fn requests() -> impl Iterator<Item = Row> {
 
 /// The same request for another channel.
 fn renamed(request: &Request, channel: &str) -> Request {
+    if let Request::PatternCursor(asked) = request {
+        let mut inside = asked.clone();
+        inside.pattern = "in/*".parse().unwrap();
+        return Request::PatternCursor(inside);
+    }
     let Some(from) = request.channel() else { return request.clone() };
     let named = |name: &str| [&[u8::try_from(name.len()).unwrap()], name.as_bytes()].concat();
     let (from, to) = (named(from.as_str()), named(channel));

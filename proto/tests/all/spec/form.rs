@@ -98,7 +98,7 @@ fn plain(debug: &str) -> String {
         "Roles(",
         "ErrorCode(",
     ];
-    const NAMES: [&str; 11] = [
+    const NAMES: [&str; 12] = [
         "KnownProducers { ",
         "Opened { ",
         "LogInfo { ",
@@ -110,6 +110,7 @@ fn plain(debug: &str) -> String {
         "CursorInfo { ",
         "WatchedChannel { ",
         "ChannelEnd { ",
+        "Deletion { ",
     ];
     let debug = NAMES.iter().fold(debug.to_owned(), |debug, name| debug.replace(name, "{ "));
     let debug = debug

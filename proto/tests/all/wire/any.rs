@@ -466,7 +466,7 @@ fn cursors() -> BoxedStrategy<Message> {
                 Deletions::new(pattern.clone(), is_given.then(|| cursor.clone()), is_given.then_some(place));
             let (mut page, mut deletion) =
                 (DeletionsReply::default(), Deletion::new(place, key.channel, LogId([1; 16])));
-            (deletion.end, page.next) = (is_given.then_some(end), place);
+            (deletion.end, page.next) = (is_given.then_some(end).filter(|end| *end != Offset::NONE), place);
             page.after = Some(place - 1).filter(|after| *after > 0);
             page.deletions.extend(page.after.map(|_| deletion));
             prop::sample::select(vec![
