@@ -86,7 +86,7 @@ fn the_next_run_of_a_pattern_reports_a_channel_that_was_created_again() {
         for place in ["--cursor c", "--position at"] {
             let done = dir.run(&format!("recv s/* --from earliest --no-follow {place}")).success();
             assert_eq!(done.stdout, line.as_bytes());
-            assert_eq!(done.stderr.contains("created again"), line == "new\n", "{}", done.stderr);
+            assert_eq!(done.stderr.contains("s/a was deleted"), line == "new\n", "{}", done.stderr);
         }
         dir.run("rm s/a --yes").success();
     }
