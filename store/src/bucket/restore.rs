@@ -13,6 +13,8 @@ use super::salvage::Restored;
 use super::selection::Selection;
 use crate::disk::{Disk, RealDisk};
 use crate::meta::failed;
+use crate::offline::close_notes::state_changes;
+use crate::store::settings::is_expiring;
 use crate::{Store, StoreError, StoreOptions};
 
 /// Fetches a data directory from a bucket, and changes nothing there.
@@ -91,6 +93,13 @@ impl Restore {
 }
 
 fn lift_expiry(disk: Arc<dyn Disk>) -> Result<Vec<(ChannelName, Settings)>, StoreError> {
+    // Opening changes files, and a directory without any expiry is to stay exactly as the bucket had it.
+    let mut has_expiry = false;
+    state_changes(&*disk, |key, value| has_expiry |= value.is_some_and(|value| is_expiring(key, value)))
+        .map_err(failed("reading", "the state log"))?;
+    if !has_expiry {
+        return Ok(Vec::new());
+    }
     // As for a renewal of ids, only the state log is used, and no upkeep runs.
     let store = Store::open_with(disk, StoreOptions::default(), true)?;
     let lifted = store.lift_expiry();

@@ -1,4 +1,4 @@
-//! Reads from the state log's files how the other logs ended when they were closed.
+//! Reads the state log's files without opening it, above all for how the other logs ended when they were closed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,6 +20,21 @@ use crate::store::DURABLE_KEY;
 /// A damaged state log has fewer notes; verifying the state log itself reports that.
 pub(super) fn close_notes(disk: &dyn Disk) -> io::Result<BTreeMap<String, CloseNote>> {
     let mut notes = BTreeMap::new();
+    state_changes(disk, |key, value| {
+        let Some(log) = std::str::from_utf8(key).ok().and_then(|key| key.strip_prefix(DURABLE_KEY)) else {
+            return;
+        };
+        let dir = join("channels", log);
+        match value.and_then(CloseNote::decode) {
+            Some(note) => notes.insert(dir, note),
+            None => notes.remove(&dir),
+        };
+    })?;
+    Ok(notes)
+}
+
+/// Passes each change in the state log to `see`, oldest first: its key, and its value unless it removes the key.
+pub(crate) fn state_changes(disk: &dyn Disk, mut see: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
     let id = read_decoded(disk, "state/meta", Meta::decode)?.map(|meta| meta.id);
     for (path, base) in segments(disk, "state")? {
         let Ok(file) = disk.open(&path, Open::Read) else { continue };
@@ -41,16 +56,10 @@ pub(super) fn close_notes(disk: &dyn Disk) -> io::Result<BTreeMap<String, CloseN
                 continue;
             };
             for record in batch.records().map_while(Result::ok) {
-                let key = record.key().and_then(|key| std::str::from_utf8(key).ok());
-                let Some(log) = key.and_then(|key| key.strip_prefix(DURABLE_KEY)) else { continue };
-                let dir = join("channels", log);
-                match StateLog::value(&record.payload).and_then(CloseNote::decode) {
-                    Some(note) => notes.insert(dir, note),
-                    None => notes.remove(&dir),
-                };
+                record.key().into_iter().for_each(|key| see(key, StateLog::value(&record.payload)));
             }
             at = at.after(&header);
         }
     }
-    Ok(notes)
+    Ok(())
 }

@@ -13,7 +13,7 @@
 //! | `repair_segments`, `repair` | repairs the segments of a log; a data directory |
 //! | `copy_log`, `renew` | copies a log under another id; gives a data directory new ids |
 
-mod close_notes;
+pub(crate) mod close_notes;
 mod copy_log;
 mod files;
 pub(crate) mod renew;

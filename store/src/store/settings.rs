@@ -5,8 +5,10 @@ use std::io;
 use netchan_proto::{ChannelName, LogId, Settings};
 
 use super::Store;
+use super::lifetime::Expiry;
 use crate::disk::Disk;
 use crate::meta::{Meta, join, read_small};
+use crate::state_log::NOTE;
 use crate::sync::locked;
 use crate::{ChannelSettings, StoreError};
 
@@ -33,6 +35,13 @@ pub fn channel_settings(disk: &dyn Disk, name: &ChannelName) -> io::Result<Optio
         }
     }
     Ok(None)
+}
+
+/// Returns true if this entry of the state log lets a channel expire.
+pub(crate) fn is_expiring(key: &[u8], value: &[u8]) -> bool {
+    let log = key.strip_prefix(NOTE).and_then(|rest| rest.first_chunk());
+    log.is_some_and(|log| key == Expiry::key(LogId(*log)))
+        && Expiry::decode(value).is_some_and(|expiry| expiry.settings.expires())
 }
 
 impl Store {
