@@ -176,8 +176,8 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// after the channel's last record, and before any record of a new channel with its name.
     ///
     /// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
-    /// program was away, even those that it has never seen. A report comes again in the next run unless a commit or the saved positions
-    /// follow it. Any commit counts for all reports before it.
+    /// program was away, even those that it has never seen. Both errors come again in the next run unless a commit or the saved
+    /// positions follow `Deleted`. Any commit counts for all deletions before it.
     ///
     /// A node remembers its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`]
     /// once; compare what the program knows with [`Node::channels`](crate::Node::channels) then.

@@ -223,7 +223,7 @@ impl Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum GapReason {
-    /// They were deleted because of the channel's retention settings, or truncated.
+    /// They were deleted because of the channel's retention settings, truncated, or deleted with their channel.
     Retention,
     /// They cannot be read because the log is damaged.
     Damaged,
