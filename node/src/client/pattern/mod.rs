@@ -425,6 +425,12 @@ impl PatternCore {
                 // A deleted channel is no error to somebody who reads a pattern.
                 ErrorKind::Deleted | ErrorKind::NoChannel | ErrorKind::OtherLog => {
                     self.end_channel(slot, true, now);
+                    // The log may still exist with other records, and only a new list announces it again. A cursor might
+                    // be refused again and again.
+                    let rereads = self.reports.is_some() && self.options.cursor.is_none();
+                    if error.kind() == ErrorKind::OtherLog && rereads && self.options.follow {
+                        self.begin_watching(now);
+                    }
                 }
                 _ => {
                     self.end_channel(slot, false, now);
