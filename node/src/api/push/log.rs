@@ -11,7 +11,7 @@ use netchan_proto::{ChannelName, Content, LogInfo, Offset, Position, Start};
 use super::Push;
 use crate::api::lane::{Lane, Stop, has_records};
 use crate::api::sender::Sender;
-use crate::api::{ReceiverBuilder, SenderBuilder};
+use crate::api::{Receiver, ReceiverBuilder, SenderBuilder};
 use crate::client::publisher::Publisher;
 use crate::client::receiver::Wanted;
 use crate::driver::Runtime;
@@ -112,16 +112,23 @@ impl<Rt: Runtime> Push<Rt> {
         Lane::open_sender(builder, log.id).await
     }
 
-    async fn copy_records(&self, log: &LogInfo, mut lane: Lane) -> Result<(), Error> {
+    async fn open_receiver(&self, log: &LogInfo, start: Start) -> Result<Receiver<Rt>, Error> {
         let from = Target { remote: self.source.clone(), name: log.name.clone() };
-        // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap.
         let builder = ReceiverBuilder::new(Arc::clone(&self.runtime), &from.to_string())
-            .from(lane.position().map_or(Start::ZERO, Start::Resume))
+            .from(start)
             .follow(self.options.follows)
             .wait(false);
         let builder = if self.source.is_none() { builder.window(LOCAL_WINDOW) } else { builder };
+        self.options.patience.into_iter().fold(builder, ReceiverBuilder::give_up_after).opened().await
+    }
+
+    async fn copy_records(&self, log: &LogInfo, mut lane: Lane) -> Result<(), Error> {
+        // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap.
         let mut receiver =
-            self.options.patience.into_iter().fold(builder, ReceiverBuilder::give_up_after).opened().await?;
+            self.open_receiver(log, lane.position().map_or(Start::ZERO, Start::Resume)).await?;
+        // A note without its record has the epoch of that record, not of the one before. A restored source refuses such a position,
+        // but can tell where it was rolled back from the position after it.
+        let mut after_note = lane.position().map(|at| Position { offset: at.offset.plus(1), ..at });
         loop {
             let before = lane.copied();
             let stop = lane.copy(&mut receiver, None, drop).await;
@@ -131,9 +138,13 @@ impl<Rt: Runtime> Push<Rt> {
                 Stop::End => break,
                 Stop::Loss(error) => self.report(error),
                 Stop::Failed(error) if !is_deleted(&error) => return Err(error),
-                Stop::Failed(_) => {
-                    lock(&self.progress).set_missing(log);
-                    break;
+                Stop::Failed(error) => {
+                    let is_refused = error.kind() == ErrorKind::OtherLog && lane.copied() == 0;
+                    let Some(after) = after_note.take().filter(|_| is_refused) else {
+                        lock(&self.progress).set_missing(log);
+                        break;
+                    };
+                    receiver = self.open_receiver(log, Start::Resume(after)).await?;
                 }
             }
         }

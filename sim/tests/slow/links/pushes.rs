@@ -1,8 +1,9 @@
 //! A push on a slow link, and to a hub that is full or has lost records.
 
 use netchan_node::ErrorCause;
+use netchan_proto::copy::{Progress, producer_id};
 use netchan_proto::wire::Before;
-use netchan_proto::{Offset, Retention, Settings};
+use netchan_proto::{ChannelName, Epoch, Offset, Position, Retention, Settings};
 use netchan_sim::runtime::{Task, spawn};
 
 use super::*;
@@ -200,5 +201,27 @@ fn retire_waits_for_each_cursor_only_in_the_channels_that_it_reads() {
         assert_eq!(retire("jobs*", &["workers", "hub=c*"]).await, Err(ErrorKind::TimedOut));
         node.push("c*", at_hub("h/")).cursor("hub").follow(false).run().await.unwrap();
         assert_eq!(retire("**", &["workers=jobs*", "hub=c*"]).await, Ok(()));
+    });
+}
+
+/// The hub has the note that begins an epoch, but none of its records. The device's restored disk has never had that epoch.
+#[test]
+fn a_push_continues_after_a_note_of_an_epoch_that_a_restore_has_undone() {
+    on_device(|_| async {
+        let node = builder().data_dir(DATA_DIR).start().await.unwrap();
+        let log = fill(&node, "logs/a", 0..2).await.info().await.unwrap();
+        assert_eq!(node.push("logs/*", at_hub("h/")).follow(false).run().await.unwrap(), 2);
+
+        let producer = producer_id(&ChannelName::new("h/logs/a").unwrap(), log.id);
+        let copy = node.sender(at_hub("h/logs/a")).producer(producer).open().await.unwrap();
+        let stored = copy.producer().await.unwrap();
+        let mut progress = Progress::resume(log.id, stored.next_sequence, &stored.note).unwrap();
+        let undone = Position { log: log.id, epoch: Epoch(log.epoch.0 + 1), offset: log.next };
+        copy.append::<&str>([]).note(progress.advance(undone).unwrap().1).await.unwrap();
+        node.shutdown(10 * SECOND).await.unwrap();
+
+        let node = builder().data_dir(DATA_DIR).start().await.unwrap();
+        fill(&node, "logs/a", 2..5).await;
+        assert_eq!(node.push("logs/*", at_hub("h/")).follow(false).run().await.unwrap(), 3);
     });
 }
