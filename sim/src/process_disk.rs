@@ -7,6 +7,7 @@ use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bytes::Bytes;
 use netchan_store::Log;
 use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
 
@@ -19,8 +20,19 @@ pub struct ProcessDisk {
     life: Arc<Life>,
 }
 
+/// The changes that a process has made to its disk.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The paths that were created, renamed or removed.
+    pub entries: Vec<String>,
+    /// The parts of writes to channels, each with the path of its file. A write that has failed is among them, since some of it may stay.
+    pub writes: Vec<(Arc<str>, Bytes)>,
+}
+
 #[derive(Debug, Default)]
 struct Life {
+    is_recording: bool,
+    changes: Mutex<Option<Changes>>,
     /// The number of operations before the process ends.
     left: AtomicU64,
     /// The log that is checked during writes and syncs.
@@ -67,19 +79,40 @@ impl Life {
         self.left.fetch_sub(1, Relaxed);
         Ok(())
     }
+
+    fn record(&self, add: impl FnOnce(&mut Changes)) {
+        if self.is_recording {
+            add(self.changes.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default());
+        }
+    }
+
+    fn spend_on_entry(&self, path: &str) -> io::Result<()> {
+        self.spend().inspect(|()| self.record(|changes| changes.entries.push(path.to_owned())))
+    }
 }
 
 impl ProcessDisk {
     /// The disk for one process.
     pub fn new(disk: &SimDisk) -> ProcessDisk {
+        ProcessDisk::recording(disk, false)
+    }
+
+    /// Like [`new`](Self::new). With `is_recording` it keeps its changes until they are [taken](Self::take_changes).
+    pub fn recording(disk: &SimDisk, is_recording: bool) -> ProcessDisk {
         ProcessDisk {
             disk: disk.clone(),
             life: Arc::new(Life {
+                is_recording,
                 left: AtomicU64::new(LONG),
                 visible: AtomicU64::new(u64::MAX),
                 ..Life::default()
             }),
         }
+    }
+
+    /// Returns the changes since the last call, if there are any.
+    pub fn take_changes(&self) -> Option<Changes> {
+        self.life.changes.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Checks from now on that no record of this log, which has the durability `Sync`, is visible before it
@@ -113,7 +146,7 @@ impl ProcessDisk {
 
 impl Disk for ProcessDisk {
     fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.life.spend()?;
+        self.life.spend_on_entry(path)?;
         self.disk.create_dir(path)
     }
 
@@ -123,24 +156,24 @@ impl Disk for ProcessDisk {
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        if how == Open::CreateNew { self.life.spend() } else { self.life.check() }?;
+        if how == Open::CreateNew { self.life.spend_on_entry(path) } else { self.life.check() }?;
         let file = self.disk.open(path, how)?;
         let failing_disk = path.starts_with("channels/").then(|| self.disk.clone());
-        Ok(Arc::new(MortalFile { file, failing_disk, life: Arc::clone(&self.life) }))
+        Ok(Arc::new(MortalFile { file, path: path.into(), failing_disk, life: Arc::clone(&self.life) }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.life.spend()?;
+        self.life.spend_on_entry(from)?;
         self.disk.rename(from, to)
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
-        self.life.spend()?;
+        self.life.spend_on_entry(path)?;
         self.disk.remove_file(path)
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
-        self.life.spend()?;
+        self.life.spend_on_entry(path)?;
         self.disk.remove_dir(path)
     }
 
@@ -163,6 +196,7 @@ impl Disk for ProcessDisk {
 #[derive(Debug)]
 struct MortalFile {
     file: Arc<dyn DiskFile>,
+    path: Arc<str>,
     failing_disk: Option<SimDisk>,
     life: Arc<Life>,
 }
@@ -199,6 +233,13 @@ impl DiskFile for MortalFile {
         self.life.on_write();
         self.life.spend()?;
         self.count(false);
+        self.life.record(|changes| {
+            // Zeros only prepare the file.
+            let parts = parts
+                .iter()
+                .filter(|part| self.failing_disk.is_some() && part.iter().take(64).any(|byte| *byte != 0));
+            changes.writes.extend(parts.map(|part| (Arc::clone(&self.path), Bytes::copy_from_slice(part))));
+        });
         self.file.write_all_at(parts, at)
     }
 

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use netchan_node::driver::TaskHandle;
+use netchan_proto::Instant;
 use netchan_store::disk::SimDisk;
 
 use super::ledger::Cause;
 use super::plan::{APPS, DEVICE, Fault, HUB, Program};
 use super::program::SHUTDOWN_TIME;
-use super::{Life, SECOND, pause};
-use crate::runtime::{Machine, Task, freeze, lock, note, random, sleep, spawn, timeout};
-
-const WEEKS: Duration = Duration::from_secs(21 * 86_400);
+use super::{DAY, Life, SECOND, pause};
+use crate::runtime::{Machine, Task, freeze, lock, note, now, random, sleep, spawn, timeout};
 
 impl Life {
     /// Returns when all faults have ended, and all programs run.
@@ -57,14 +56,14 @@ impl Life {
         match fault {
             Fault::Restart => self.restart(program, time).await,
             Fault::Kill => self.kill(program, time).await,
-            Fault::PowerCut => self.reboot(machine, machine.disk(), time).await,
+            Fault::PowerCut => self.reboot(machine, machine.disk(), None, time).await,
             Fault::Restore => {
                 let undone = self.ledger().begin_span(Cause::Undone(machine));
-                let copy = machine.disk().fork(random(|rng| rng.number()));
+                let (copy, copied) = (machine.disk().fork(random(|rng| rng.number())), now());
                 copy.set_capacity(u64::MAX);
                 sleep(time).await;
                 self.ledger().end_span(undone);
-                self.reboot(machine, copy, SECOND).await;
+                self.reboot(machine, copy, Some(copied), SECOND).await;
             }
             Fault::FullDisk => {
                 let disk = machine.disk();
@@ -111,9 +110,17 @@ impl Life {
         self.start(program);
     }
 
-    async fn reboot(self: &Arc<Self>, machine: Machine, disk: SimDisk, downtime: Duration) {
+    /// `copied` is the time of the backup, if `disk` is one.
+    async fn reboot(
+        self: &Arc<Self>,
+        machine: Machine,
+        disk: SimDisk,
+        copied: Option<Instant>,
+        downtime: Duration,
+    ) {
         note(&format!("{machine:?} loses its power"));
         machine.reboot_with(disk);
+        self.ledger().rebooted(machine, copied);
         let mut programs = Program::ALL.to_vec();
         programs
             .retain(|program| program.machine() == machine && lock(&self.running).remove(program).is_some());
@@ -123,11 +130,14 @@ impl Life {
 
     async fn fall_silent(self: &Arc<Self>) {
         self.is_silent.store(true, Ordering::Relaxed);
+        // The longer time passes the end of a silent cursor's hold.
+        let weeks = random(|rng| rng.pick(&[21 * DAY, 35 * DAY]));
         match random(|rng| rng.index(20)) {
             // This passes the longest timeout of a connection. It is rare, since idle programs take as many steps as busy ones.
             0 => sleep(700 * SECOND).await,
-            1..10 => drop(join_all(Program::ALL.map(|program| self.restart(program, WEEKS))).await),
-            _ => freeze(WEEKS),
+            1..6 => sleep(50 * SECOND).await,
+            6..13 => drop(join_all(Program::ALL.map(|program| self.restart(program, weeks))).await),
+            _ => freeze(weeks),
         }
         self.is_silent.store(false, Ordering::Relaxed);
     }

@@ -1,5 +1,7 @@
 //! Checks that nothing keeps growing under a steady load, by comparing a short run of all programs with a long one.
 //!
+//! Rooms come and go meanwhile, their copies expire, and readers leave for good.
+//!
 //! The memory of a program is what its kill frees. So every table counts, also one that nobody has thought of.
 
 use std::collections::BTreeMap;
@@ -7,15 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_store::disk::{Disk, SimDisk};
-use netchan_store::{Commit, Store, StoreOptions};
 
 use super::ledger::Cause;
 use super::plan::{DEVICE, Fault, HUB, Program};
-use super::{Life, SECOND};
-use crate::runtime::{lock, note, sleep};
+use super::{DAY, LONG_SILENCE, Life, SECOND};
+use crate::runtime::{freeze, lock, note, now, sleep};
 
-/// The first run is long enough to fill the shrunk tables, and to begin retention.
-const RUNS: [Duration; 2] = [Duration::from_secs(1_200), Duration::from_secs(3_900)];
+/// The time between two jumps of a month, each of which ends the holds of readers that have left.
+const PERIOD: Duration = Duration::from_secs(300);
+/// The time in which a node with shrunk tables acts on a long silence.
+const GRACE: Duration = Duration::from_secs(190);
+/// The periods of both runs. The first is long enough to fill the shrunk tables, and to begin retention.
+const RUNS: [u32; 2] = [3, 8];
 
 /// A measured value, and the amount by which it varies at the same load.
 struct Size {
@@ -25,7 +30,7 @@ struct Size {
 
 impl Life {
     pub(super) async fn check_growth(self: &Arc<Self>) {
-        self.measure_after(Duration::ZERO).await;
+        self.measure_after(0).await;
         let short = self.measure_after(RUNS[0]).await;
         for (what, long) in self.measure_after(RUNS[1]).await {
             let before = short.get(&what).map_or(0, |size| size.value);
@@ -38,8 +43,17 @@ impl Life {
         self.ledger().report.count("steady runs");
     }
 
-    async fn measure_after(self: &Arc<Self>, time: Duration) -> BTreeMap<String, Size> {
-        sleep(time).await;
+    async fn measure_after(self: &Arc<Self>, periods: u32) -> BTreeMap<String, Size> {
+        for period in 0..periods {
+            if period > 0 {
+                let span = self.ledger().begin_span(Cause::Fault(Fault::Silence, HUB));
+                freeze(LONG_SILENCE + DAY);
+                // A visit is a use, after which the guests would hold a copy for another month.
+                *lock(&self.no_visits_until) = now().plus(GRACE);
+                self.ledger().end_span(span);
+            }
+            sleep(PERIOD).await;
+        }
         let span = self.ledger().begin_span(Cause::Fault(Fault::Kill, HUB));
         let mut sizes = BTreeMap::new();
         // The programs of a machine count together.
@@ -56,8 +70,7 @@ impl Life {
             };
             add("bytes on the disk", disk.used(), 512 << 10);
             add("files", count_files(&disk, ""), 40);
-            let options = StoreOptions { commit: Commit::Manual, ..StoreOptions::default() };
-            let store = Store::open(Arc::new(disk), options).expect("a store opens after a kill");
+            let store = machine.copy_of_store();
             add("keys in the state log", store.state().scan(b"").len() as u64, 40);
         }
         // Both runs need the same holder, since a server that passes connections on has buffers for each.

@@ -1,20 +1,24 @@
 //! One life of a small system, whose programs use the public API on the simulated [runtime](crate::runtime).
 //!
 //! ```text
-//! senders, one-off senders -> events -> stage -> derived      receivers with cursors read both
+//! senders, one-off senders -> events -> stage -> derived      receivers read both
 //! a sender -> jobs -> workers, which send to events
-//! a sender -> rooms/*, which come and go                      patterns with cursors read these
-//! a device -> its logs/* -> push -> hosts/device/logs/*       and these
+//! senders -> rooms/*, which come and go                       a projection and guests read these
+//! a device -> its logs/** -> push -> hosts/device/logs/**     and these
+//! an operator on the hub, and one on the device
 //! ```
 //!
 //! | file | contents |
 //! |---|---|
-//! | `plan` | the choices of a seed: roles, their programs, kinds of faults |
+//! | `plan` | the choices of a seed: roles, their programs, kinds of faults; `families`: the settings of channels |
 //! | `program` | starts and stops a node with its roles; `roles`: what they do |
 //! | `faults` | restarts, kills, restores, full disks, poor links and silence |
-//! | `ledger` | the oracle for records, jobs and errors; `growth`: that for memory and files |
+//! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files |
+//! | `coverage` | the options, settings and removals that a run has tried |
 //! | `known` | findings that are not mended yet |
 
+mod coverage;
+mod families;
 mod faults;
 mod growth;
 mod known;
@@ -29,39 +33,79 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use netchan_proto::Instant;
+
+pub use self::coverage::Coverage;
 pub use self::known::{KNOWN, Known};
-use self::ledger::Ledger;
-use self::plan::{Plan, Program};
+use self::ledger::{Cause, Ledger};
+use self::plan::{Fault, Flow, HUB, Plan, Program};
+use self::roles::Saved;
 use crate::members::Report;
-use crate::runtime::{Process, block_on, lock, note, now, random, sleep};
+use crate::runtime::{Process, block_on, freeze, lock, note, now, observe, random, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The time that the system gets to recover after the last fault, and again to deliver the last records.
-const PATIENCE: Duration = Duration::from_secs(180);
+const DAY: Duration = Duration::from_secs(86_400);
+/// The silence after which a cursor no longer keeps an idle channel, and a pattern's cursor holds nothing.
+const LONG_SILENCE: Duration = Duration::from_secs(30 * 86_400);
+/// The time that the system gets for each step of the end, such as recovering from the last fault.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// The parts of a life, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Faults,
+    /// Operators no longer remove anything.
+    Healed,
+    /// Nobody sends or reads, but operators repeat their settings.
+    Abandoned,
+    /// Only the nodes run.
+    Forgotten,
+}
 
 struct Life {
-    plan: Plan,
+    plan: Arc<Plan>,
     /// The hub's store is on a simulated disk, but its standby locks a real file here.
     hub_dir: tempfile::TempDir,
     ledger: Mutex<Ledger>,
+    coverage: Mutex<Coverage>,
     /// The programs that run, and that no fault is stopping.
     running: Mutex<BTreeMap<Program, Process>>,
+    /// The readers' own databases, which no fault harms.
+    saved: Mutex<BTreeMap<Flow, Saved>>,
+    phase: Mutex<Phase>,
+    /// Readers that only visit a pattern stay away until then.
+    no_visits_until: Mutex<Instant>,
     /// While this is set, senders send nothing new.
     is_silent: AtomicBool,
 }
 
+/// The result of a run.
+#[derive(Debug)]
+pub struct Outcome {
+    /// Its violation, and counts of what has happened.
+    pub report: Report,
+    /// The hash of all steps and events.
+    pub hash: u64,
+    /// The things that it has tried.
+    pub coverage: Coverage,
+}
+
 /// Runs a seed. With `prints`, its events are printed, and the report's trace has their hash.
 pub fn run(seed: u64, prints: bool) -> Report {
-    let (mut report, hash) = run_with_hash(seed, prints);
+    let Outcome { mut report, hash, .. } = outcome(seed, prints);
     report.trace.extend(prints.then(|| format!("hash {hash:016x}")));
     report
 }
 
-/// Like [`run`], and also returns the hash of all steps and events.
-pub fn run_with_hash(seed: u64, prints: bool) -> (Report, u64) {
-    let (ledger, running, is_silent) = Default::default();
+/// Like [`run`], with more details.
+pub fn outcome(seed: u64, prints: bool) -> Outcome {
+    let (coverage, running, saved, no_visits_until, is_silent) = Default::default();
     let hub_dir = tempfile::tempdir().expect("there is a directory for temporary files");
-    let life = Arc::new(Life { plan: Plan::new(seed), hub_dir, ledger, running, is_silent });
+    let plan = Arc::new(Plan::new(seed));
+    let (ledger, phase) = (Mutex::new(Ledger::new(Arc::clone(&plan))), Mutex::new(Phase::Faults));
+    let life =
+        Arc::new(Life { plan, hub_dir, ledger, coverage, running, saved, phase, no_visits_until, is_silent });
     netchan_store::shrink_tables(true);
     let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live())));
     netchan_store::shrink_tables(false);
@@ -69,7 +113,9 @@ pub fn run_with_hash(seed: u64, prints: bool) -> (Report, u64) {
     if hash.is_err() {
         report.violation = Some("a task has panicked".to_owned());
     }
-    (report, hash.unwrap_or_default())
+    let mut coverage = std::mem::take(&mut *lock(&life.coverage));
+    life.ledger().add_pairs(&mut coverage);
+    Outcome { report, hash: hash.unwrap_or_default(), coverage }
 }
 
 /// Sleeps for up to `most`, and often for much less.
@@ -82,12 +128,29 @@ impl Life {
         lock(&self.ledger)
     }
 
+    fn phase(&self) -> Phase {
+        *lock(&self.phase)
+    }
+
+    fn enter(&self, phase: Phase) {
+        note(&format!("PHASE {phase:?}"));
+        *lock(&self.phase) = phase;
+    }
+
+    async fn wait_for_visitors(&self) {
+        let until = *lock(&self.no_visits_until);
+        sleep(until.max(now()).since(now())).await;
+    }
+
     async fn live(self: Arc<Self>) {
         note(&format!("{:?}", self.plan));
+        let life = Arc::clone(&self);
+        observe(move |machine, store, changes| life.ledger().changed(machine, store, changes));
+        self.plan.far.into_iter().for_each(|(machine, time)| machine.set_round_trip(time));
         Program::ALL.into_iter().for_each(|program| self.start(program));
         self.cause_faults().await;
 
-        note("the faults have ended");
+        self.enter(Phase::Healed);
         let healed = now();
         let senders = || self.plan.roles.iter().map(|(role, _)| *role).filter(|role| role.sends());
         self.expect(|ledger| senders().find_map(|role| ledger.stuck_sender(role, healed))).await;
@@ -95,7 +158,27 @@ impl Life {
             self.check_growth().await;
         }
         self.is_silent.store(true, Ordering::Relaxed);
-        self.expect(|ledger| ledger.missing(&self.plan)).await;
+        let wrong_view = |ledger: &Ledger| {
+            lock(&self.saved).iter().find_map(|(flow, saved)| ledger.wrong_view(*flow, &saved.view))
+        };
+        self.expect(|ledger| ledger.missing().or_else(|| wrong_view(ledger))).await;
+        if self.ledger().unexpired(true).is_some() && !self.ledger().has_finding() {
+            self.abandon().await;
+        }
+    }
+
+    /// Ends all uses, and waits until the channels with an expiry are gone.
+    async fn abandon(self: &Arc<Self>) {
+        self.enter(Phase::Abandoned);
+        join_all(Program::ALL.map(|program| self.restart(program, SECOND))).await;
+        self.expect(|ledger| ledger.unexpired(false)).await;
+        self.enter(Phase::Forgotten);
+        // The idle time of a channel that was in use at a stop begins when its node has run for ten seconds.
+        sleep(15 * SECOND).await;
+        self.ledger().begin_span(Cause::Fault(Fault::Silence, HUB));
+        freeze(LONG_SILENCE + DAY);
+        self.expect(|ledger| ledger.unexpired(true)).await;
+        self.ledger().report.count("abandoned runs");
     }
 
     /// Waits until there is no `complaint`. One that stays is a violation.
@@ -106,7 +189,7 @@ impl Life {
             if now().since(since) > PATIENCE {
                 self.ledger().violate(text);
             }
-            sleep(SECOND).await;
+            sleep(2 * SECOND).await;
         }
     }
 }

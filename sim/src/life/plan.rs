@@ -1,10 +1,10 @@
 //! The choices of a seed. Each seed leaves out some roles and faults: a fault excuses some outcomes, so all together would hide bugs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netchan_proto::{Durability, LogOptions, Retention};
-
 use super::SECOND;
+use super::families::{Family, Setup};
 use crate::rng::Rng;
 use crate::runtime::Machine;
 
@@ -76,49 +76,169 @@ impl Program {
     }
 }
 
-/// The way of records to a program that must get each of them.
+/// The way of a family's records to a program that must get each of them, or be told why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Flow {
     Events,
+    Stage,
     Derived,
     Jobs,
     Rooms,
+    Push,
     Hosts,
+}
+
+impl Flow {
+    const ALL: [Flow; 7] =
+        [Flow::Events, Flow::Stage, Flow::Derived, Flow::Jobs, Flow::Rooms, Flow::Push, Flow::Hosts];
+
+    pub(super) fn source(self) -> Family {
+        match self {
+            Flow::Events | Flow::Stage => Family::Events,
+            Flow::Derived => Family::Derived,
+            Flow::Jobs => Family::Jobs,
+            Flow::Rooms => Family::Rooms,
+            Flow::Push => Family::Logs,
+            Flow::Hosts => Family::Copies,
+        }
+    }
+
+    /// The family in which its records arrive, if it copies them.
+    pub(super) fn destination(self) -> Option<Family> {
+        match self {
+            Flow::Stage => Some(Family::Derived),
+            Flow::Push => Some(Family::Copies),
+            _ => None,
+        }
+    }
+
+    pub(super) fn has_pattern(self) -> bool {
+        matches!(self, Flow::Rooms | Flow::Push | Flow::Hosts)
+    }
+
+    pub(super) fn cursor(self) -> &'static str {
+        match self {
+            Flow::Stage => "stage",
+            Flow::Jobs => "staff",
+            Flow::Push => "hub",
+            _ => "reader",
+        }
+    }
+}
+
+/// The habits of a flow's reader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading {
+    /// Otherwise it reads what is there, and returns after a pause. Only then can its channels become idle while it runs.
+    pub(super) follows: bool,
+    pub(super) has_cursor: bool,
+    /// It stores its positions itself, and a cursor only trails them.
+    pub(super) saves: bool,
+    pub(super) reports_deletions: bool,
+}
+
+impl Reading {
+    fn any(rng: &mut Rng) -> Reading {
+        let has_cursor = rng.percent(80);
+        Reading {
+            follows: rng.percent(55),
+            has_cursor,
+            saves: !has_cursor || rng.percent(25),
+            reports_deletions: rng.percent(85),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
-    /// Keeps one sender open, and pauses for up to this time.
+    /// Keeps a sender open for long, and pauses for up to this time.
     Sender(&'static str, Duration),
     /// Starts a process for each few records, as cron does.
     OneOffs(&'static str),
-    /// Creates, fills and deletes channels.
-    Rooms,
+    /// Creates, fills and deletes channels with this prefix.
+    Rooms(&'static str),
     Stage,
-    Receiver(&'static str, Flow),
-    Pattern(&'static str, Flow),
+    Receiver(Flow),
+    /// Keeps a view of the channels that match a pattern.
+    Projection(Flow),
+    /// Reads this pattern with a cursor of a new name, and never returns to that.
+    Guests(&'static str),
     Worker,
     Push,
+    /// Changes, truncates and deletes the channels of a machine.
+    Operator(Machine),
     /// Takes the directory or the port once it is free, as `netchan serve` does.
     Hold,
 }
 
 impl Role {
     pub(super) fn sends(self) -> bool {
-        matches!(self, Role::Sender(..) | Role::OneOffs(_) | Role::Rooms)
+        matches!(self, Role::Sender(..) | Role::OneOffs(_) | Role::Rooms(_))
     }
+
+    pub(super) fn flow(self) -> Option<Flow> {
+        match self {
+            Role::Stage => Some(Flow::Stage),
+            Role::Receiver(flow) | Role::Projection(flow) => Some(flow),
+            Role::Worker => Some(Flow::Jobs),
+            Role::Push => Some(Flow::Push),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the role writes, reads or changes the channels of this family.
+    pub(super) fn uses(self, family: Family) -> bool {
+        match self {
+            Role::Sender(name, _) | Role::OneOffs(name) | Role::Rooms(name) | Role::Guests(name) => {
+                Family::of(name) == family
+            }
+            Role::Operator(machine) => family.machine() == machine,
+            _ => {
+                self.flow().is_some_and(|flow| flow.source() == family || flow.destination() == Some(family))
+            }
+        }
+    }
+
+    /// The name of its kind.
+    pub(super) fn name(self) -> String {
+        format!("{self:?}").chars().take_while(char::is_ascii_alphabetic).collect()
+    }
+}
+
+/// A thing that an operator does to a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Set,
+    /// Sets the values that the channel has already, as a script in cron does.
+    Repeat,
+    Truncate,
+    Delete,
+    DeleteGuestCursors,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Any,
+    ByKey,
+    InTurn,
 }
 
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) roles: Vec<(Role, Program)>,
     pub(super) faults: Vec<Fault>,
-    /// The settings of channels.
-    pub(super) created: LogOptions,
+    pub(super) orders: Vec<Order>,
+    pub(super) families: BTreeMap<Family, Setup>,
+    pub(super) readings: BTreeMap<Flow, Reading>,
+    /// A machine with a long line, and its round trip.
+    pub(super) far: Option<(Machine, Duration)>,
     /// The stage passes on one of so many events.
     pub(super) stage_takes: usize,
     pub(super) reuses_names: bool,
-    pub(super) works_by_key: bool,
+    /// The chance in percent that a room is deleted before it has been read.
+    pub(super) haste: u64,
+    pub(super) sharing: Sharing,
+    pub(super) has_token: bool,
     /// The server gets its data directory back from the programs that borrow it.
     pub(super) has_standby: bool,
     pub(super) checks_growth: bool,
@@ -128,62 +248,84 @@ impl Plan {
     pub(super) fn new(seed: u64) -> Plan {
         let mut rng = Rng::new(!seed);
         let checks_growth = seed % GROWTH_EVERY == 99; // the first hundred seeds run in CI
-        let busy = |channel| Role::Sender(channel, 4 * SECOND);
-        let optional: [&[Role]; 5] = [
-            &[Role::OneOffs("events"), Role::Sender("events", 60 * SECOND)],
-            &[Role::Stage, Role::OneOffs("derived"), Role::Receiver("derived", Flow::Derived)],
-            &[busy("jobs"), Role::Worker, Role::Worker],
-            &[Role::Rooms, Role::Pattern("rooms/*", Flow::Rooms)],
-            &[busy("logs/a"), busy("logs/b"), Role::Push, Role::Pattern("hosts/**", Flow::Hosts)],
-        ];
-        let mut roles = vec![Role::Hold, busy("events"), Role::Receiver("events", Flow::Events)];
-        roles.extend(optional.into_iter().filter(|_| checks_growth || rng.percent(50)).flatten());
-        let mut program_of = |role| match role {
-            Role::Hold => Program::Server,
-            Role::Push | Role::Sender("logs/a" | "logs/b", _) => Program::Device,
-            _ => rng.pick(&Program::ALL[..4]),
-        };
-        let roles = roles.into_iter().map(|role| (role, program_of(role))).collect();
-
         let share = rng.pick(&[0, 20, 40, 70]);
         let mut faults = vec![Fault::Restart];
         faults.extend(Fault::OTHERS.into_iter().filter(|_| rng.percent(share)));
-        // The simulation of one node judges what weaker modes may lose.
-        let must_sync = faults.contains(&Fault::PowerCut) || rng.percent(70);
-        let retention = Retention {
-            max_bytes: Some(if checks_growth { 64 << 10 } else { rng.pick(&[32 << 10, 4 << 20]) }),
-            max_age: rng.percent(25).then_some(86_400 * SECOND),
-            ..Retention::default()
-        };
-        let durability =
-            if must_sync { Durability::Sync } else { rng.pick(&[Durability::Interval, Durability::Os]) };
-        Plan {
-            roles,
+        let orders = [Order::Set, Order::Repeat, Order::Truncate, Order::Delete, Order::DeleteGuestCursors];
+        let far = (rng.pick(&[DEVICE, DEVICE, APPS[0]]), rng.pick(&[SECOND / 2, 2 * SECOND]));
+        let mut plan = Plan {
+            roles: draw_roles(&mut rng, checks_growth),
             faults,
-            created: LogOptions { durability, retention, segment_bytes: 16 << 10, ..LogOptions::default() },
+            orders: orders.into_iter().filter(|_| rng.percent(50)).collect(),
+            families: Family::ALL.map(|family| (family, Setup::any(family, &mut rng))).into(),
+            readings: Flow::ALL.map(|flow| (flow, Reading::any(&mut rng))).into(),
+            far: rng.percent(25).then_some(far),
             stage_takes: rng.pick(&[1, 3, 100]),
-            reuses_names: rng.percent(90),
-            works_by_key: rng.percent(30),
+            reuses_names: rng.percent(80),
+            haste: rng.pick(&[1, 20, 100]),
+            sharing: rng.pick(&[Sharing::Any, Sharing::Any, Sharing::ByKey, Sharing::InTurn]),
+            has_token: rng.percent(20),
             has_standby: rng.percent(60),
             checks_growth,
+        };
+        if checks_growth {
+            plan.make_steady();
         }
+        plan
     }
 
-    /// Returns false if no channel reaches its limits.
-    pub(super) fn deletes_old_records(&self) -> bool {
-        self.created.retention.max_age.is_some() || self.created.retention.max_bytes < Some(1 << 20)
+    /// Gives every channel a bound, and every room a new name.
+    fn make_steady(&mut self) {
+        self.families = Family::ALL.map(|family| (family, Setup::steady(family))).into();
+        for (flow, reading) in &mut self.readings {
+            (reading.follows, reading.has_cursor) = (*flow != Flow::Hosts, true);
+        }
+        self.orders.retain(|order| *order != Order::Set);
+        (self.reuses_names, self.haste) = (false, 20);
     }
 
-    /// The flows in which a record of this channel must arrive.
-    pub(super) fn flows(&self, channel: &str, id: usize) -> &'static [Flow] {
-        let has_stage = self.roles.iter().any(|(role, _)| *role == Role::Stage);
-        match channel {
-            "events" if has_stage && id.is_multiple_of(self.stage_takes) => &[Flow::Events, Flow::Derived],
-            "events" => &[Flow::Events],
-            "derived" => &[Flow::Derived],
-            "jobs" => &[Flow::Jobs],
-            _ if channel.starts_with("rooms/") => &[Flow::Rooms],
-            _ => &[Flow::Hosts],
-        }
+    /// The flows that read this family.
+    pub(super) fn flows_from(&self, family: Family) -> impl Iterator<Item = Flow> {
+        let is_played = |flow: &Flow| self.roles.iter().any(|(role, _)| role.flow() == Some(*flow));
+        Flow::ALL.into_iter().filter(move |flow| flow.source() == family).filter(is_played)
     }
+
+    /// Returns true if the stage passes this record on.
+    pub(super) fn is_staged(&self, id: usize) -> bool {
+        id.is_multiple_of(self.stage_takes)
+    }
+}
+
+fn draw_roles(rng: &mut Rng, takes_all: bool) -> Vec<(Role, Program)> {
+    let busy = |channel| Role::Sender(channel, 4 * SECOND);
+    let device = [
+        busy("logs/a"),
+        Role::Sender("logs/b", 60 * SECOND),
+        Role::Rooms("logs/rooms/"),
+        Role::Operator(DEVICE),
+        Role::Push,
+        Role::Projection(Flow::Hosts),
+        Role::Guests("hosts/device/logs/rooms/*"),
+    ];
+    let optional: [(u64, &[Role]); 5] = [
+        (35, &[Role::OneOffs("events"), Role::Sender("events", 60 * SECOND)]),
+        (40, &[Role::Stage, Role::OneOffs("derived"), Role::Receiver(Flow::Derived)]),
+        (40, &[busy("jobs"), Role::Worker, Role::Worker]),
+        (50, &[Role::Rooms("rooms/"), Role::Projection(Flow::Rooms), Role::Guests("rooms/*")]),
+        (50, &device),
+    ];
+    let events = Role::Sender("events", rng.pick(&[4 * SECOND, 60 * SECOND]));
+    let mut roles = vec![Role::Hold, Role::Operator(HUB), events, Role::Receiver(Flow::Events)];
+    roles.extend(
+        optional
+            .into_iter()
+            .filter(|(chance, _)| takes_all || rng.percent(*chance))
+            .flat_map(|(_, roles)| roles),
+    );
+    let mut program_of = |role: Role| match role {
+        Role::Hold => Program::Server,
+        _ if role.uses(Family::Logs) => Program::Device,
+        _ => rng.pick(&Program::ALL[..4]),
+    };
+    roles.into_iter().map(|role| (role, program_of(role))).collect()
 }

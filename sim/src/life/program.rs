@@ -6,15 +6,19 @@ use std::time::Duration;
 
 use netchan_node::driver::{TaskHandle, TlsMode};
 use netchan_node::{Limits, Node};
+use netchan_proto::{Compression, LogOptions};
 use netchan_store::StoreOptions;
 
+use super::coverage::{chance, options};
+use super::families::Giver;
+use super::ledger::Ack;
 use super::plan::{HUB, Program, Role};
-use super::{Life, SECOND};
-use crate::runtime::{DATA_DIR, Sim, lock, note, now, sleep, spawn, terminated, timeout};
+use super::{Life, Phase, SECOND};
+use crate::runtime::{DATA_DIR, Sim, lock, note, now, random, sleep, spawn, terminated, timeout};
 
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(20);
-/// Rooms are deleted once they are read, so they pile up while their receiver is away. Each then needs a cursor.
-const MAX_CURSORS: usize = 128;
+/// Rooms and their copies pile up while their receiver is away, and each has the cursors of several guests.
+const MAX_CURSORS: usize = 2048;
 
 /// One run of a program.
 #[derive(Clone)]
@@ -28,6 +32,10 @@ pub(super) struct Run {
 
 impl Life {
     pub(super) fn start(self: &Arc<Self>, program: Program) {
+        // Channels need not expire while a program that only borrows the directory holds it (docs/storage.md).
+        if program == Program::Neighbour && self.phase() >= Phase::Abandoned {
+            return;
+        }
         let process = program.machine().start(Arc::clone(self).main(program));
         lock(&self.running).insert(program, process);
     }
@@ -42,7 +50,9 @@ impl Life {
                 return;
             }
         };
-        let roles = self.plan.roles.iter().filter(|(_, player)| *player == program);
+        let is_wanted =
+            |role| self.phase() < Phase::Abandoned || matches!(role, Role::Hold | Role::Operator(_));
+        let roles = self.plan.roles.iter().filter(|(role, player)| *player == program && is_wanted(*role));
         let tasks = roles.map(|(role, _)| (*role, spawn(run.clone().keep_playing(*role))));
         let (_workers, others): (Vec<_>, Vec<_>) = tasks.partition(|(role, _)| *role == Role::Worker);
         terminated().await;
@@ -63,36 +73,44 @@ impl Run {
             max_open_files: 8,
             ..StoreOptions::default()
         };
-        let limits = Limits { memory: 1 << 20, jobs: 2, ..Limits::default() };
-        let builder = Node::<Sim>::builder()
-            .tls(TlsMode::Never)
-            .insecure(true)
-            .store(store)
-            .max_cursors(MAX_CURSORS)
-            .limits(limits)
-            .created(life.plan.created);
-        let builder = match program {
-            Program::Server => builder
-                .data_dir(life.hub_dir.path())
-                .shared(true)
-                .standby(life.plan.has_standby)
-                .listen(HUB.address().to_string()),
-            Program::Neighbour => builder.data_dir(life.hub_dir.path()).shared(true),
-            Program::Device => builder.data_dir(DATA_DIR),
-            Program::App(_) => builder,
+        let (plan, has_channels) = (&life.plan, !matches!(program, Program::App(_)));
+        let (is_server, is_on_hub) = (program == Program::Server, program.machine() == HUB);
+        let mut builder = options! { life, Node::<Sim>::builder();
+            tls(TlsMode::Never);
+            insecure(true) if !plan.has_token;
+            token("a secret that nobody can guess") if plan.has_token;
+            name(format!("{program:?}")) if chance(20);
+            store(store);
+            max_cursors(MAX_CURSORS);
+            limits(Limits { memory: 1 << 20, jobs: 2, ..Limits::default() });
+            peer_timeout(20 * SECOND) if chance(20);
+            heartbeat(20 * SECOND) if chance(20);
+            upload_compression(Compression::Lz4) if chance(20);
+            created(LogOptions { segment_bytes: 16 << 10, ..LogOptions::default() });
+            data_dir(if is_on_hub { life.hub_dir.path() } else { DATA_DIR.as_ref() }) if has_channels;
+            shared(true) if is_on_hub;
+            standby(plan.has_standby) if is_server;
+            listen(HUB.address().to_string()) if is_server;
         };
+        for (family, setup) in &plan.families {
+            builder = options! { life, builder;
+                defaults(family.pattern(), setup.given_by(Giver::Node)) if has_channels && setup.giver == Giver::Node;
+            };
+        }
         let started = builder.start().await;
         let node = started.inspect_err(|error| life.ledger().failed(program, None, since, error)).ok()?;
         Some(Run { life: Arc::clone(life), program, node, queued: Arc::default() })
     }
 
-    /// Opens the role's handles again after each error, as a supervisor would. The ledger judges the errors.
+    /// Opens the role's handles again after each end or error, as a supervisor would. The ledger judges the errors.
     async fn keep_playing(self, role: Role) {
+        let visits = role.flow().is_some_and(|flow| !self.life.plan.readings[&flow].follows);
         loop {
             let since = now();
-            let Err(error) = self.play(role).await else { return };
-            self.life.ledger().failed(self.program, Some(role), since, &error);
-            sleep(2 * SECOND).await;
+            if let Err(error) = self.play(role).await {
+                self.life.ledger().failed(self.program, Some(role), since, &error);
+            }
+            sleep(if visits { random(|rng| rng.pick(&[3, 10, 45])) * SECOND } else { 2 * SECOND }).await;
         }
     }
 
@@ -107,7 +125,7 @@ impl Run {
         }
         let is_complete = report.is_ok_and(|report| report.records == 0);
         if is_complete {
-            lock(&self.queued).iter().for_each(|id| ledger.acknowledge(*id, None));
+            lock(&self.queued).iter().for_each(|id| ledger.acknowledge(*id, Ack::Written));
         }
         is_complete
     }

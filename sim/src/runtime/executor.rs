@@ -12,7 +12,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use netchan_node::driver::{BoxFuture, TaskHandle, Timer};
-use netchan_proto::Instant;
+use netchan_proto::{Instant, Timestamp};
+use netchan_store::Clock;
 
 use super::lock;
 use super::machine::{Machines, Process};
@@ -144,6 +145,7 @@ fn poll(number: u64) {
     } else {
         with(|world| world.tasks.get_mut(&number).expect("no process kills itself").future = Some(future));
     }
+    process.report_changes();
     if process.is_dying() {
         process.kill();
     }
@@ -269,6 +271,11 @@ impl Timer for SimTimer {
 /// The time since the run began.
 pub fn now() -> Instant {
     with(|world| world.schedule.now())
+}
+
+/// The time that the clocks of all machines show.
+pub fn wall_time() -> Timestamp {
+    with(|world| world.clock.now())
 }
 
 /// Waits for some time.

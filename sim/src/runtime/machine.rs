@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use netchan_store::disk::SimDisk;
 use netchan_store::{Commit, Store, StoreError, StoreOptions};
 
 use super::executor::{SimTimer, drop_tasks, now, sleep, spawn, spawn_in, with};
-use crate::process_disk::ProcessDisk;
+use crate::process_disk::{Changes, ProcessDisk};
 
 /// The data directory of every machine. No real file can be there, so a node finds none of those that it keeps beside its store.
 pub const DATA_DIR: &str = "/dev/null/netchan";
@@ -37,10 +38,21 @@ pub(super) struct Machines {
     holders: BTreeMap<Machine, Process>,
     running: BTreeMap<Process, Running>,
     started: u64,
+    observer: Option<Rc<Observer>>,
+}
+
+type Observer = dyn Fn(Machine, Option<&Store>, Changes);
+
+/// Calls `observer` after each step in which the holder of a data directory has changed its disk. It gets no store if that step was the
+/// holder's last, since the disk may then differ from what the store believes. Only processes that start later are observed.
+pub fn observe(observer: impl Fn(Machine, Option<&Store>, Changes) + 'static) {
+    with(|world| world.machines.observer = Some(Rc::new(observer)));
 }
 
 struct Running {
     disk: ProcessDisk,
+    /// The store that it has opened last.
+    store: Option<Store>,
     is_terminated: bool,
     on_termination: Option<Waker>,
 }
@@ -58,16 +70,25 @@ impl Machine {
         })
     }
 
+    /// Opens a store on a copy of the disk, as it would be after a kill.
+    pub fn copy_of_store(self) -> Store {
+        let (disk, clock) = (self.disk().fork(0), with(|world| Arc::clone(&world.clock)));
+        disk.set_capacity(u64::MAX);
+        let options =
+            StoreOptions { commit: Commit::Manual, clock, seed: Some(0), ..StoreOptions::default() };
+        Store::open(Arc::new(disk), options).expect("a store opens after a kill")
+    }
+
     /// Starts a process, which ends with `main`.
     pub fn start(self, main: impl Future<Output = ()> + Send + 'static) -> Process {
-        let disk = ProcessDisk::new(&self.disk());
+        let disk = ProcessDisk::recording(&self.disk(), with(|world| world.machines.observer.is_some()));
         let process = with(|world| {
             world.machines.started += 1;
             let process = Process { machine: self, number: world.machines.started };
             world
                 .machines
                 .running
-                .insert(process, Running { disk, is_terminated: false, on_termination: None });
+                .insert(process, Running { disk, store: None, is_terminated: false, on_termination: None });
             process
         });
         let main = async move {
@@ -105,6 +126,19 @@ impl Process {
         self.running(|running| running.disk.is_dead()) == Some(true)
     }
 
+    /// Tells the [observer](observe) what the process has changed.
+    pub(super) fn report_changes(self) {
+        let report = with(|world| {
+            let Machines { holders, running, observer, .. } = &world.machines;
+            let running = running.get(&self).filter(|_| holders.get(&self.machine) == Some(&self))?;
+            let changes = running.disk.take_changes()?;
+            Some((observer.clone()?, running.store.clone().filter(|_| !running.disk.is_dead()), changes))
+        });
+        if let Some((observer, store, changes)) = report {
+            observer(self.machine, store.as_ref(), changes);
+        }
+    }
+
     /// Asks the process to stop, as SIGTERM does.
     pub fn terminate(self) {
         let waker = self.running(|running| {
@@ -123,10 +157,9 @@ impl Process {
     pub fn kill(self) {
         self.die_after(0);
         drop_tasks(|process| process == self);
-        let was_holder = with(|world| {
-            world.machines.running.remove(&self).is_some()
-                && world.machines.holders.get(&self.machine) == Some(&self)
-        });
+        let was_running = with(|world| world.machines.running.remove(&self)).is_some();
+        let was_holder =
+            was_running && with(|world| world.machines.holders.get(&self.machine) == Some(&self));
         if was_holder {
             self.machine.disk().kill();
         }
@@ -164,6 +197,7 @@ pub(super) fn open_directory(options: StoreOptions) -> Result<Location, Error> {
             opened => opened?,
         };
     with(|world| world.machines.holders.insert(process.machine, process));
+    process.running(|running| running.store.replace(store.clone()));
     let (committed, mut timer) = (store.clone(), SimTimer::since(now()));
     let committer = poll_fn(move |cx| {
         loop {

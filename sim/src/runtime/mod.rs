@@ -16,27 +16,31 @@ use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use netchan_node::api::{Handles, Receiver};
 use netchan_node::core::location::Location;
-use netchan_node::driver::{Accepted, BoxFuture, Keepalive};
+use netchan_node::driver::{Accepted, BoxFuture, ConnectWith, Keepalive};
 use netchan_node::{Error, ErrorKind, NodeConfig, Remote, Runtime, Sender};
 use netchan_proto::Instant;
 use netchan_proto::conn::Outbound;
 use netchan_store::StoreOptions;
 
 use self::executor::{SimTimer, with};
-pub use self::executor::{Task, block_on, freeze, note, now, random, sleep, spawn, timeout};
-pub use self::machine::{DATA_DIR, Machine, Process, terminated};
+pub use self::executor::{Task, block_on, freeze, note, now, random, sleep, spawn, timeout, wall_time};
+pub use self::machine::{DATA_DIR, Machine, Process, observe, terminated};
 use self::sockets::{Listener, Port, Stream};
 
 /// Locks a mutex. Only `Send` needs one here, since all tasks have the same thread.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    match mutex.try_lock() {
+        Ok(guard) => guard,
+        Err(TryLockError::Poisoned(error)) => error.into_inner(),
+        Err(TryLockError::WouldBlock) => panic!("this thread holds the lock already"),
+    }
 }
 
 /// The runtime of a simulated node. It works only within [`block_on`].
@@ -48,6 +52,15 @@ pub struct Sim {
 impl Handles for Sim {
     type Sender = Sender;
     type Receiver = Receiver<Sim>;
+}
+
+/// A program's own way to connect is to name the address.
+impl ConnectWith<SocketAddr> for Sim {
+    fn connector(
+        mut address: impl FnMut() -> SocketAddr + Send + 'static,
+    ) -> Box<dyn FnMut() -> BoxFuture<io::Result<Stream>> + Send> {
+        Box::new(move || Box::pin(sockets::connect(Port::Tcp(address()))))
+    }
 }
 
 impl Runtime for Sim {

@@ -32,12 +32,14 @@ pub(super) struct Sockets {
     /// The ends of connections, by their link and whether they have dialled.
     open: BTreeMap<(LinkId, bool), Open>,
     offline_until: BTreeMap<Machine, Instant>,
+    /// The lines that are long, with their round trips.
+    round_trips: BTreeMap<usize, Duration>,
 }
 
 impl Default for Sockets {
     fn default() -> Sockets {
-        let (listeners, open, offline_until) = Default::default();
-        Sockets { network: Network::untapped(), listeners, open, offline_until }
+        let (listeners, open, offline_until, round_trips) = Default::default();
+        Sockets { network: Network::untapped(), listeners, open, offline_until, round_trips }
     }
 }
 
@@ -129,12 +131,20 @@ impl Drop for Stream {
     }
 }
 
+fn round_trip_of(line: usize) -> Option<Duration> {
+    with(|world| world.sockets.round_trips.get(&line).copied())
+}
+
 /// Two connected streams of the current process, on a line or within the machine.
 pub(super) fn pair(line: Option<usize>) -> (Stream, Stream) {
+    let round_trip = line.and_then(round_trip_of);
     let link = network(|network, now, rng, _| {
         let any = LinkConditions::any(rng);
         let latency = line.map_or(Duration::from_micros(10), |_| any.latency);
-        network.connect(LinkConditions { latency, line, ..any }, now)
+        // TCP widens its window on a long line. Without that, one large record would take a minute.
+        let (latency, capacity) =
+            round_trip.map_or((latency, any.capacity), |time| (time / 2, any.capacity.max(64 << 10)));
+        network.connect(LinkConditions { latency, capacity, line, ..any }, now)
     });
     let stream = |side| {
         let (socket, owner) = (Socket { link, side }, Process::current());
@@ -152,6 +162,7 @@ pub(super) async fn connect(port: Port) -> io::Result<Stream> {
         let offline_until =
             with(|world| world.sockets.offline_until.get(&machine).copied()).unwrap_or_default();
         let round_trip = random(|rng| rng.time(Duration::from_micros(50), Duration::from_millis(50)));
+        let round_trip = round_trip_of(machine.line()).unwrap_or(round_trip);
         sleep(offline_until.max(now()).since(now()) + round_trip).await;
     }
     let (owner, backlog) = listener_on(port).ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -214,6 +225,11 @@ impl Machine {
     /// Limits the machine's line to so many bytes a second, or lifts the limit.
     pub fn set_bandwidth(self, rate: Option<u64>) {
         network(|network, _, _, _| network.set_bandwidth(self.line(), rate));
+    }
+
+    /// Sets the round trip of the machine's later connections. By default each draws one of up to a quarter of a second.
+    pub fn set_round_trip(self, time: Duration) {
+        with(|world| world.sockets.round_trips.insert(self.line(), time));
     }
 
     /// The connections that are open on the machine's line.

@@ -1,0 +1,115 @@
+//! An operator, who sets, repeats, truncates and deletes. Restores are among the [faults](crate::life::faults).
+
+use netchan_proto::wire::Before;
+use netchan_proto::{ChannelName, LogInfo, Offset, Settings};
+
+use super::Outcome;
+use crate::life::coverage::chance;
+use crate::life::families::Family;
+use crate::life::ledger::Cause;
+use crate::life::plan::Order;
+use crate::life::program::Run;
+use crate::life::{Life, Phase, SECOND};
+use crate::runtime::{Machine, random, sleep};
+
+impl Run {
+    pub(super) async fn operate(&self, machine: Machine) -> Outcome {
+        let (life, orders) = (&self.life, &self.life.plan.orders);
+        while life.phase() < Phase::Forgotten {
+            sleep(random(|rng| rng.time(4 * SECOND, 8 * SECOND))).await;
+            if life.phase() >= Phase::Abandoned {
+                let names = life.ledger().short_lived(machine);
+                for name in names.iter().filter(|_| orders.contains(&Order::Repeat)).take(3) {
+                    self.repeat_settings(name).await?;
+                }
+                continue;
+            }
+            let unset = life.ledger().unset(machine);
+            let full = life.ledger().full(machine);
+            for name in &unset {
+                self.set(
+                    name,
+                    life.plan.families[&Family::of(name.as_str())].first.added_to(Settings::default()),
+                )
+                .await?;
+            }
+            // Without this, a channel that may remove nothing would stop its senders for good.
+            for name in full.iter().filter(|_| chance(50)) {
+                self.set(name, Settings::default().ceiling(None)).await?;
+            }
+            if life.phase() == Phase::Faults && !orders.is_empty() && chance(50) {
+                let channels = self.node.channels(self.target("")).await?;
+                if !channels.is_empty() {
+                    let (order, index) = random(|rng| (rng.pick(orders), rng.index(channels.len())));
+                    self.carry_out(order, &channels[index]).await?;
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn carry_out(&self, order: Order, channel: &LogInfo) -> Outcome {
+        let name = &channel.name;
+        match order {
+            Order::Set => {
+                let setup = &self.life.plan.families[&Family::of(name.as_str())];
+                let limits = if chance(70) { setup.second } else { setup.first };
+                self.set(name, limits.added_to(Settings::default().expire_at(None))).await
+            }
+            Order::Repeat => self.repeat_settings(name).await,
+            Order::Truncate => {
+                let before = Offset(random(|rng| rng.among(channel.first.0..=channel.next.0)));
+                let request = self.node.truncate(self.target(name.as_str()), Before::Offset(before));
+                self.order(Cause::Truncation(name.clone(), before), request).await
+            }
+            Order::Delete => self.delete(name).await,
+            Order::DeleteGuestCursors => {
+                let target = self.target(name.as_str());
+                for cursor in self.node.cursors(&target).await? {
+                    if cursor.key.cursor.as_str().starts_with("guest") {
+                        self.node.delete_cursor(&target, cursor.key.cursor.as_str()).await?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn repeat_settings(&self, name: &ChannelName) -> Outcome {
+        let settings = self.node.settings(self.target(name.as_str())).await?.settings;
+        self.set(name, Settings::default().expire_idle(settings.expires_idle())).await
+    }
+
+    async fn set(&self, name: &ChannelName, settings: Settings) -> Outcome {
+        self.order(Cause::Change(name.clone()), self.node.change(self.target(name.as_str()), settings)).await
+    }
+
+    pub(super) async fn delete(&self, name: &ChannelName) -> Outcome {
+        self.order(Cause::Deletion(name.clone()), self.node.delete(self.target(name.as_str()))).await
+    }
+
+    async fn order<T>(
+        &self,
+        cause: Cause,
+        request: impl Future<Output = Result<T, netchan_node::Error>>,
+    ) -> Outcome {
+        let span = self.life.ledger().begin_order(cause);
+        let mut pending = PendingOrder { life: &self.life, span, is_answered: false };
+        request.await?;
+        pending.is_answered = true;
+        Ok(())
+    }
+}
+
+/// Ends an order's span, also if its program is stopped or killed.
+struct PendingOrder<'a> {
+    life: &'a Life,
+    span: usize,
+    is_answered: bool,
+}
+
+impl Drop for PendingOrder<'_> {
+    fn drop(&mut self) {
+        self.life.ledger().end_order(self.span, self.is_answered);
+    }
+}

@@ -1,0 +1,206 @@
+//! The receiver of one channel, the projection of a pattern, and guests that never return.
+
+use std::time::Duration;
+
+use netchan_node::{ChannelPositions, Error, ErrorKind, PatternBuilder, PatternReceiver, ReceiverBuilder};
+use netchan_proto::{Position, Start};
+
+use super::{GIVE_UP, Outcome, hub};
+use crate::life::coverage::{chance, options};
+use crate::life::ledger::View;
+use crate::life::plan::Flow;
+use crate::life::program::Run;
+use crate::life::{SECOND, pause};
+use crate::runtime::{Sim, lock, now, sleep, timeout, wall_time};
+
+/// A reader commits after this time without a record, if it has anything to commit.
+const LULL: Duration = Duration::from_secs(3);
+/// Every record matches this filter.
+const ANY_RECORD: &str = "payload contains ' '";
+
+/// The things that a reader stores itself.
+#[derive(Clone, Default)]
+pub(in crate::life) struct Saved {
+    position: Option<Position>,
+    positions: ChannelPositions,
+    pub(in crate::life) view: View,
+}
+
+impl Run {
+    fn saved<T>(&self, flow: Flow, act: impl FnOnce(&mut Saved) -> T) -> T {
+        act(lock(&self.life.saved).entry(flow).or_default())
+    }
+
+    /// Each commit takes a round trip, so a reader on a long line would fall behind with many.
+    fn wants_commit(&self) -> bool {
+        chance(if self.life.plan.far.is_some_and(|(machine, _)| machine == self.program.machine()) {
+            2
+        } else {
+            15
+        })
+    }
+
+    /// Returns a builder for the one channel of this flow.
+    pub(super) fn receiver(&self, flow: Flow, position: Option<Position>) -> ReceiverBuilder<Sim> {
+        let follows = self.life.plan.readings[&flow].follows;
+        options! { self.life, self.node.receiver(self.target(flow.source().pattern()));
+            from(position.map_or(Start::ZERO, Start::Resume));
+            follow(follows);
+            until(wall_time()) if !follows && chance(20);
+            wait(false) if chance(10);
+            window(20_000) if chance(20);
+            give_up_after(GIVE_UP) if chance(15);
+            connect_with(hub) if self.dials_itself();
+        }
+    }
+
+    pub(super) async fn receive(&self, flow: Flow) -> Outcome {
+        let reading = self.life.plan.readings[&flow];
+        match self.receive_log(flow).await {
+            // The position is of no use in the channel's next log, so the program starts anew there (docs/receiving.md).
+            Err(error) if error.kind() == ErrorKind::OtherLog => {
+                self.life.ledger().told(flow, error)?;
+                self.saved(flow, |saved| saved.position = None);
+                if reading.saves {
+                    self.life.ledger().starts_anew(flow);
+                } else {
+                    self.node
+                        .set_cursor(self.target(flow.source().pattern()), flow.cursor(), Start::ZERO, true)
+                        .await?;
+                }
+                Ok(())
+            }
+            Err(error) if error.kind() == ErrorKind::Deleted => self.life.ledger().told(flow, error),
+            outcome => outcome,
+        }
+    }
+
+    async fn receive_log(&self, flow: Flow) -> Outcome {
+        let (reading, position) = (self.life.plan.readings[&flow], self.saved(flow, |saved| saved.position));
+        let builder = options! { self.life, self.receiver(flow, position);
+            cursor(flow.cursor()) if !reading.saves;
+            trailing_cursor(flow.cursor()) if reading.saves && reading.has_cursor;
+            filter(ANY_RECORD) if chance(20);
+        };
+        let mut receiver = builder.open().await?;
+        self.life.ledger().opened(flow);
+        let (mut has_news, mut has_ended) = (false, false);
+        while !has_ended {
+            let next = until_lull(has_news, receiver.recv()).await;
+            let is_lull = next.is_none();
+            match next {
+                Some(Ok(Some(record))) => drop(self.life.ledger().arrived(flow, &record)),
+                Some(Err(error)) if error.kind().is_loss() => self.life.ledger().told(flow, error)?,
+                Some(Err(error)) => return Err(error),
+                Some(Ok(None)) => has_ended = true,
+                None => {}
+            }
+            has_news = !(is_lull || has_ended || self.wants_commit());
+            if let Some(position) = receiver.position().filter(|_| !has_news) {
+                self.saved(flow, |saved| saved.position = reading.saves.then_some(position));
+                if reading.has_cursor {
+                    receiver.commit_received().await?;
+                }
+                self.life.ledger().committed(flow);
+            }
+        }
+        Ok(())
+    }
+
+    fn receiver_of(&self, pattern: &str, follows: bool) -> PatternBuilder<Sim> {
+        options! { self.life, self.node.receiver_of(self.target(pattern));
+            from(Start::ZERO);
+            follow(follows);
+            until(wall_time()) if !follows && chance(20);
+            window(20_000) if chance(20);
+            filter(ANY_RECORD) if chance(20);
+            merge_by_time(SECOND / 10) if chance(15);
+            give_up_after(GIVE_UP) if chance(15);
+            connect_with(hub) if self.dials_itself();
+        }
+    }
+
+    /// With its own positions, it stores them together with the view. With a cursor, it stores the view first, and commits now and then.
+    pub(super) async fn project(&self, flow: Flow) -> Outcome {
+        let reading = self.life.plan.readings[&flow];
+        if !reading.follows {
+            self.life.wait_for_visitors().await;
+        }
+        let Saved { positions, mut view, .. } = self.saved(flow, |saved| saved.clone());
+        let builder = options! { self.life, self.receiver_of(flow.source().pattern(), reading.follows);
+            resume(positions) if reading.saves;
+            cursor(flow.cursor()) if !reading.saves;
+            trailing_cursor(flow.cursor()) if reading.saves && reading.has_cursor;
+            report_deletions() if reading.reports_deletions;
+        };
+        let mut receiver = builder.open().await?;
+        self.life.ledger().opened(flow);
+        let (mut has_news, mut has_ended) = (false, false);
+        while !has_ended {
+            let next = until_lull(has_news, receiver.recv()).await;
+            let is_lull = next.is_none();
+            match next {
+                Some(Ok(Some(received))) => {
+                    let place = self.life.ledger().arrived(flow, &received.record);
+                    view.entry(received.channel).or_default().extend(place);
+                }
+                Some(Err(error)) => self.apply_report(flow, &mut view, error).await?,
+                Some(Ok(None)) => has_ended = true,
+                None => {}
+            }
+            has_news = !(is_lull || has_ended || self.wants_commit());
+            if !(reading.saves && has_news) {
+                self.saved(flow, |saved| saved.view.clone_from(&view));
+            }
+            if !has_news {
+                self.commit(flow, &mut receiver).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_report(&self, flow: Flow, view: &mut View, error: Error) -> Outcome {
+        self.life.ledger().told(flow, error.clone())?;
+        match (error.kind(), error.channel()) {
+            (ErrorKind::Deleted, Some(channel)) => drop(view.remove(channel)),
+            (ErrorKind::MissedDeletions, _) => {
+                let channels = self.node.channels(self.target(flow.source().pattern())).await?;
+                view.retain(|name, _| channels.iter().any(|channel| channel.name == *name));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn commit(&self, flow: Flow, receiver: &mut PatternReceiver<Sim>) -> Outcome {
+        let reading = self.life.plan.readings[&flow];
+        if reading.saves {
+            self.saved(flow, |saved| saved.positions = receiver.positions());
+        }
+        if reading.has_cursor {
+            receiver.commit_received().await?;
+        }
+        self.life.ledger().committed(flow);
+        Ok(())
+    }
+
+    /// Leaves cursors that nobody will move again.
+    pub(super) async fn visit_once(&self, pattern: &str) -> Outcome {
+        sleep(30 * SECOND).await;
+        pause(120 * SECOND).await;
+        self.life.wait_for_input().await;
+        self.life.wait_for_visitors().await;
+        let builder = self.receiver_of(pattern, true).cursor(format!("guest-{}", now().0));
+        let mut receiver = builder.open().await?;
+        self.life.ledger().report.count("guests");
+        if let Some(Ok(_)) = timeout(LULL, receiver.recv()).await {
+            receiver.commit_received().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Waits for the next record, but only for a while if there is news to commit.
+async fn until_lull<T>(has_news: bool, next: impl Future<Output = T>) -> Option<T> {
+    if has_news { timeout(LULL, next).await } else { Some(next.await) }
+}

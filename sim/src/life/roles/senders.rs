@@ -1,0 +1,223 @@
+//! Senders that last, senders of a moment, and the turnover of rooms.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use netchan_node::{Error, ErrorKind, Sender, SenderBuilder};
+use netchan_proto::settings::Setting;
+use netchan_proto::{LogOptions, NewRecord};
+
+use super::{GIVE_UP, Outcome, hub};
+use crate::life::coverage::{chance, options};
+use crate::life::families::{Family, Giver};
+use crate::life::ledger::Ack;
+use crate::life::plan::{Program, Role};
+use crate::life::program::Run;
+use crate::life::{Life, SECOND, pause};
+use crate::runtime::{Sim, lock, now, random, sleep};
+
+/// The number of rooms that stay when others are deleted.
+const ROOMS: usize = 3;
+/// The records of a burst, and the words of each. Together they fill a few segments, and exceed the smaller limits.
+const BURST: (usize, usize) = (24, 300);
+
+/// A sender, and the number by which the ledger knows it.
+pub(super) struct Outlet {
+    sender: Sender,
+    number: usize,
+}
+
+/// A way to learn that records have been stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    Flush,
+    Written,
+    Durable,
+    Append,
+    Close,
+}
+
+impl Run {
+    pub(super) async fn keep_sending(&self, channel: &'static str, most: Duration) -> Outcome {
+        let outlet = self.outlet(channel, true).await?;
+        loop {
+            self.life.wait_for_input().await;
+            let wait = random(|rng| {
+                rng.pick(&[Wait::Flush, Wait::Written, Wait::Written, Wait::Durable, Wait::Append])
+            });
+            let wait = if chance(2) { Wait::Close } else { wait };
+            if let Err(error) = self.send(&outlet, wait, chance(2)).await {
+                if error.kind() == ErrorKind::Poisoned {
+                    self.ignore_loss(&outlet).await;
+                }
+                return Err(error);
+            }
+            self.life.ledger().progressed(Role::Sender(channel, most));
+            if wait == Wait::Close {
+                return Ok(());
+            }
+            pause(most).await;
+        }
+    }
+
+    /// Goes on as a careless program does, which the sender must not tell that all is well.
+    async fn ignore_loss(&self, outlet: &Outlet) {
+        let (wait, since) = (random(|rng| rng.pick(&[Wait::Durable, Wait::Append])), now());
+        drop(self.send(outlet, wait, false).await);
+        if outlet.sender.close().await.is_ok() {
+            self.life.ledger().succeeded(outlet.number, since, "Close");
+        }
+    }
+
+    pub(super) async fn start_one_offs(&self, channel: &'static str) -> Outcome {
+        loop {
+            self.life.wait_for_input().await;
+            self.run_one_off(Role::OneOffs(channel), channel.to_owned()).await;
+            pause(6 * SECOND).await;
+        }
+    }
+
+    async fn run_one_off(&self, role: Role, channel: String) {
+        let program = if self.program == Program::Server { Program::Neighbour } else { self.program };
+        program.machine().start(send_once(Arc::clone(&self.life), program, role, channel)).ended().await;
+    }
+
+    pub(super) async fn replace_rooms(&self, prefix: &'static str) -> Outcome {
+        let plan = &self.life.plan;
+        loop {
+            self.life.wait_for_input().await;
+            let number = if plan.reuses_names { random(|rng| rng.index(2 * ROOMS)) as u64 } else { now().0 };
+            self.fill_room(prefix, format!("{prefix}{number}")).await?;
+            let mut rooms = self.node.channels(self.target(prefix)).await?;
+            while rooms.len() > ROOMS {
+                let room = rooms.swap_remove(random(|rng| rng.index(rooms.len())));
+                if chance(plan.haste) || self.life.ledger().is_read(room.id) {
+                    self.delete(&room.name).await?;
+                }
+            }
+            self.life.ledger().progressed(Role::Rooms(prefix));
+            pause(if plan.checks_growth { 40 * SECOND } else { 16 * SECOND }).await;
+        }
+    }
+
+    async fn fill_room(&self, prefix: &'static str, room: String) -> Outcome {
+        // The device's directory is not shared, so no second process can send there.
+        if self.program != Program::Device && chance(15) {
+            self.run_one_off(Role::Rooms(prefix), room).await;
+            return Ok(());
+        }
+        if chance(20) {
+            let settings = self.life.plan.families[&Family::of(prefix)].given_by(Giver::Creator);
+            match self.node.create(self.target(&room), settings).await {
+                Err(error) if error.kind() != ErrorKind::Exists => return Err(error),
+                _ => pause(4 * SECOND).await,
+            }
+        }
+        let wait = random(|rng| rng.pick(&[Wait::Flush, Wait::Close]));
+        self.send(&self.outlet(&room, true).await?, wait, chance(15)).await
+    }
+
+    /// Returns a builder with the settings that the creator of this channel gives.
+    pub(super) fn sender(&self, channel: &str) -> SenderBuilder<Sim> {
+        let settings = self.life.plan.families[&Family::of(channel)].given_by(Giver::Creator);
+        let values = settings.apply_to(&LogOptions::default());
+        // Only `settings` can give a date.
+        let is_whole = settings.expires_at().is_some() || chance(50);
+        let gives = |setting| !is_whole && settings.get(setting).is_some();
+        options! { self.life, self.node.sender(self.target(channel));
+            settings(settings.clone()) if is_whole;
+            durability(values.durability) if gives(Setting::DURABILITY);
+            interval(values.interval) if gives(Setting::INTERVAL);
+            segment_bytes(values.segment_bytes) if gives(Setting::SEGMENT_BYTES);
+            unsealable(values.unsealable) if gives(Setting::UNSEALABLE);
+            compression(values.compression) if gives(Setting::COMPRESSION);
+            retention(values.retention) if gives(Setting::MAX_AGE);
+            expire_idle(settings.expires_idle().unwrap_or_default()) if !is_whole && settings.expires();
+            give_up_after(GIVE_UP) if chance(15);
+            connect_with(hub) if self.dials_itself();
+        }
+    }
+
+    /// With `may_miss`, the caller copes with a channel that is not created for it.
+    pub(super) async fn outlet(&self, channel: &str, may_miss: bool) -> Result<Outlet, Error> {
+        let builder = options! { self.life, self.sender(channel);
+            create(false) if may_miss && chance(5);
+            resend_written() if chance(25);
+        };
+        Ok(Outlet { sender: builder.open().await?, number: self.life.ledger().new_sender() })
+    }
+
+    fn new_records(&self, outlet: &Outlet, is_burst: bool) -> (Vec<usize>, Vec<NewRecord>) {
+        let count = if is_burst { BURST.0 } else { random(|rng| rng.pick(&[1, 1, 1, 4])) };
+        let new_record = |_| {
+            let (channel, words) = (outlet.sender.name(), is_burst.then_some(BURST.1));
+            let (id, payload) = self.life.ledger().new_record(channel, outlet.number, words);
+            let key = if self.life.plan.is_staged(id) { "staged".to_owned() } else { (id % 5).to_string() };
+            (id, NewRecord::new(payload).key(key))
+        };
+        (0..count).map(new_record).unzip()
+    }
+
+    /// Sends a few records or a burst, and waits for them.
+    pub(super) async fn send(&self, outlet: &Outlet, wait: Wait, is_burst: bool) -> Outcome {
+        let (sender, since) = (&outlet.sender, now());
+        let (ids, records) = self.new_records(outlet, is_burst);
+        let outcome = async {
+            if wait == Wait::Append {
+                return sender.append(records).await.map(drop);
+            }
+            let mut last = None;
+            for (id, record) in ids.iter().zip(records) {
+                last = Some(sender.send(record).await?);
+                lock(&self.queued).insert(*id);
+            }
+            match (wait, last) {
+                (Wait::Written, Some(last)) => last.written().await,
+                (Wait::Durable, Some(last)) => last.durable().await,
+                (Wait::Close, _) => sender.close().await,
+                _ => sender.flush().await,
+            }
+        }
+        .await;
+        lock(&self.queued).retain(|id| !ids.contains(id));
+        outcome?;
+        let ack = if matches!(wait, Wait::Written | Wait::Close) { Ack::Written } else { Ack::Durable };
+        let mut ledger = self.life.ledger();
+        // After a loss, `written` still speaks for its own record alone (docs/library.md).
+        if wait != Wait::Written {
+            ledger.succeeded(outlet.number, since, &format!("{wait:?}"));
+        }
+        ids.into_iter().for_each(|id| ledger.acknowledge(id, ack));
+        Ok(())
+    }
+}
+
+/// Relies on the shutdown alone to deliver its records.
+async fn send_once(life: Arc<Life>, program: Program, role: Role, channel: String) {
+    let (Some(run), since) = (Run::start(&life, program).await, now()) else { return };
+    let queued = async {
+        let outlet = run.outlet(&channel, false).await?;
+        let (ids, records) = run.new_records(&outlet, matches!(role, Role::Rooms(_)) && chance(30));
+        for (id, record) in ids.into_iter().zip(records) {
+            outlet.sender.send(record).await?;
+            lock(&run.queued).insert(id);
+        }
+        Ok(())
+    }
+    .await;
+    let is_acknowledged = run.shut_down().await;
+    match queued {
+        Ok(()) if is_acknowledged => life.ledger().progressed(role),
+        Ok(()) => {}
+        Err(error) => life.ledger().failed(program, Some(role), since, &error),
+    }
+}
+
+impl Life {
+    pub(super) async fn wait_for_input(&self) {
+        while self.is_silent.load(Ordering::Relaxed) {
+            sleep(5 * SECOND).await;
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! A small system of whole nodes.
+
+mod builders;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use netchan_proto::settings::Setting;
+use netchan_sim::life::{Coverage, KNOWN, outcome, run};
+
+/// The roles that use channels.
+const ROLES: [&str; 10] =
+    ["Sender", "OneOffs", "Rooms", "Stage", "Receiver", "Projection", "Guests", "Worker", "Push", "Operator"];
+/// The roles that must get each record, or be told why not.
+const READERS: [&str; 5] = ["Stage", "Receiver", "Projection", "Worker", "Push"];
+/// The causes for which any channel can lose records.
+const REMOVALS: [&str; 11] = [
+    "Age",
+    "Size",
+    "Count",
+    "FreeSpace",
+    "TrimOldest",
+    "Truncate",
+    "Delete",
+    "Date",
+    "Idle",
+    "Restore",
+    "PowerCut",
+];
+/// The settings that no seed draws, each with the reason.
+const EXEMPT_SETTINGS: [(Setting, &str); 1] = [(
+    Setting::PARTITIONS,
+    "partitions cannot expire, and the simulation of one node sends, reads and deletes them",
+)];
+
+/// The results of the seeds that run in CI. Several tests judge them, and they run once.
+#[derive(Default)]
+struct Campaign {
+    violations: Vec<String>,
+    seen: BTreeSet<&'static str>,
+    cut_short: usize,
+    coverage: Coverage,
+}
+
+static CAMPAIGN: LazyLock<Campaign> = LazyLock::new(|| {
+    let mut campaign = Campaign::default();
+    for seed in 0..100 {
+        let outcome = outcome(seed, false);
+        let violation =
+            outcome.report.violation.map(|text| format!("{text}; replay with --life --seed {seed} --trace"));
+        campaign.violations.extend(violation);
+        campaign.cut_short +=
+            KNOWN.iter().filter(|known| outcome.report.counts.contains_key(known.name)).count();
+        campaign.seen.extend(outcome.report.counts.into_keys());
+        campaign.coverage.add(outcome.coverage);
+    }
+    campaign
+});
+
+#[test]
+fn records_arrive_once_and_programs_recover() {
+    let Campaign { violations, seen, cut_short, .. } = &*CAMPAIGN;
+    assert!(violations.is_empty(), "{violations:#?}");
+    assert!(*cut_short < 20, "{cut_short} runs have ended at a listed finding, before their last checks");
+    for what in [
+        "arrivals",
+        "jobs",
+        "deletions",
+        "reported deletions",
+        "missed deletions",
+        "losses of the hub",
+        "gaps",
+        "rollbacks",
+        "guests",
+        "restarts",
+        "kills",
+        "full disks",
+        "slow links",
+        "silences",
+        "steady runs",
+        "abandoned runs",
+    ] {
+        assert!(seen.contains(what), "no {what}");
+    }
+}
+
+#[test]
+fn each_setting_meets_each_role() {
+    let is_exempt = |setting: &Setting| EXEMPT_SETTINGS.iter().any(|(exempt, _)| exempt == setting);
+    let settings = (0..=u8::MAX).filter_map(Setting::from_number).filter(|setting| !is_exempt(setting));
+    let pairs = settings.flat_map(|setting| ROLES.map(|role| (setting.name(), role.to_owned())));
+    let missing: Vec<_> = pairs.filter(|pair| !CAMPAIGN.coverage.settings.contains(pair)).collect();
+    assert!(
+        missing.is_empty(),
+        "draw these in sim/src/life/families.rs, or exempt them with a reason: {missing:?}"
+    );
+}
+
+#[test]
+fn each_removal_meets_each_reader() {
+    let pairs = REMOVALS.into_iter().flat_map(|removal| READERS.map(|reader| (removal, reader)));
+    let is_met = |(removal, reader): &(&str, &str)| {
+        CAMPAIGN.coverage.removals.contains(&(removal.to_string(), reader.to_string()))
+    };
+    let missing: Vec<_> = pairs.chain([("Finished", "Worker")]).filter(|pair| !is_met(pair)).collect();
+    assert!(missing.is_empty(), "no seed of CI has these: {missing:?}");
+}
+
+#[test]
+fn each_listed_finding_still_shows() {
+    for known in KNOWN {
+        assert!(
+            run(known.seed, false).counts.contains_key(known.name),
+            "remove it, or find another seed: {known:?}"
+        );
+    }
+}
+
+#[test]
+fn a_seed_repeats_step_for_step() {
+    let hashes = || (0..10).map(|seed| outcome(seed, false).hash).collect::<BTreeSet<_>>();
+    let first = hashes();
+    assert_eq!(first.len(), 10);
+    assert_eq!(hashes(), first);
+}
