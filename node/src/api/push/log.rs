@@ -185,7 +185,7 @@ impl<Rt: Runtime> Push<Rt> {
         let before = lock(&self.progress).begin(log, lane.trail()).or(cursor);
         let [before, now] = [before, lane.position()]
             .map(|at| at.filter(|at| at.offset.0 > 0).map(|at| (at.epoch, at.offset)));
-        if !std::mem::take(is_loss_told) && now < before {
+        if !std::mem::take(is_loss_told) && now < before && !self.is_rolled_back(log, cursor).await {
             self.report(lost_at_hub(sender.name()));
         }
         // Retention must keep what the hub has lost.

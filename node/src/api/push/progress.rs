@@ -126,6 +126,16 @@ impl<Rt: Runtime> Push<Rt> {
         position.filter(|at| at.offset > Offset::ZERO)
     }
 
+    /// Returns true if the source was rolled back to before its cursor. A run that ended before it had saved the cursor again has then
+    /// moved the hub's position back, and the hub has lost nothing.
+    pub(super) async fn is_rolled_back(&self, log: &LogInfo, at: Option<Position>) -> bool {
+        let Some((cursor, at)) = self.cursor.clone().zip(at) else { return false };
+        let key = CursorKey { channel: log.name.clone(), cursor };
+        let request = Request::CursorSet(CursorSet { key, start: Start::Resume(at), make: false });
+        let reply = Arc::clone(&self.runtime).request(request, self.source.clone()).await;
+        reply.is_err_and(|error| error.kind() == ErrorKind::BeyondEnd)
+    }
+
     /// Moves the log's cursor back, and forgets what the hub had.
     pub(super) async fn reset_cursor(&self, log: &LogInfo, to: Offset) {
         let Some(cursor) = self.cursor.clone() else { return };

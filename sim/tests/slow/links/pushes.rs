@@ -3,7 +3,7 @@
 use netchan_node::ErrorCause;
 use netchan_proto::copy::{Progress, producer_id};
 use netchan_proto::wire::Before;
-use netchan_proto::{ChannelName, Epoch, Offset, Position, Retention, Settings};
+use netchan_proto::{ChannelName, Durability, Epoch, Offset, Position, Retention, Settings};
 use netchan_sim::runtime::{Task, spawn};
 
 use super::*;
@@ -223,5 +223,36 @@ fn a_push_continues_after_a_note_of_an_epoch_that_a_restore_has_undone() {
         let node = builder().data_dir(DATA_DIR).start().await.unwrap();
         fill(&node, "logs/a", 2..5).await;
         assert_eq!(node.push("logs/*", at_hub("h/")).follow(false).run().await.unwrap(), 3);
+    });
+}
+
+#[test]
+fn a_cursor_that_is_ahead_of_a_rolled_back_source_does_not_blame_the_hub() {
+    async fn reports_of_push(node: &Node<Sim>, has_cursor: bool) -> Vec<Error> {
+        let reports = Arc::new(Mutex::new(Vec::new()));
+        let (list, push) = (Arc::clone(&reports), node.push("logs/*", at_hub("h/")).follow(false));
+        let push = if has_cursor { push.cursor("hub") } else { push };
+        push.on_error(move |error| lock(&list).push(error)).run().await.unwrap();
+        std::mem::take(&mut lock(&reports))
+    }
+    block_on(0, false, async {
+        start_hub();
+        sleep(SECOND).await;
+        on(DEVICE, async {
+            let node = builder().data_dir(DATA_DIR).start().await.unwrap();
+            let sender = node.sender("logs/a").durability(Durability::Os).open().await.unwrap();
+            send(&sender, 0..2).await;
+            sender.send("not synced").await.unwrap().written().await.unwrap();
+            assert_eq!(reports_of_push(&node, true).await, []);
+            DEVICE.disk().lose_all();
+        })
+        .await;
+        on(DEVICE, async {
+            let node = builder().data_dir(DATA_DIR).start().await.unwrap();
+            // This stands for a run that is killed before it has saved its cursor.
+            assert!(matches!(reports_of_push(&node, false).await[0].kind(), ErrorKind::Truncated { .. }));
+            assert_eq!(reports_of_push(&node, true).await, []);
+        })
+        .await;
     });
 }
