@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netchan_proto::{Compression, Durability, Retention, Settings, WhenFull};
 
-use super::plan::{DEVICE, HUB};
+use super::plan::{DEVICE, Focus, HUB};
 use super::{DAY, SECOND};
 use crate::rng::Rng;
 use crate::runtime::{Machine, wall_time};
@@ -106,6 +106,27 @@ impl Setup {
             lifetime: None,
         };
         Setup { giver: Giver::Node, fixed: Settings::default(), first: limits, second: limits }
+    }
+
+    pub(super) fn focus_on(&mut self, focus: Focus) {
+        let Limits { retention, compression, idle, lifetime } = &mut self.first;
+        *lifetime = None;
+        match focus {
+            Focus::PowerCut => self.fixed = self.fixed.clone().durability(Durability::Os),
+            Focus::TrimOldest => {
+                // A queue without a limit would remove its finished jobs before it is full.
+                let (max_age, ceiling, hold_cursors) = (Some(DAY), Some(48 << 10), retention.hold_cursors);
+                *retention = Retention {
+                    max_age,
+                    ceiling,
+                    hold_cursors,
+                    when_full: WhenFull::TrimOldest,
+                    ..Retention::default()
+                };
+                *compression = Compression::None;
+            }
+            Focus::Idle => *idle = Some(SHORT_IDLE),
+        }
     }
 
     /// The settings that this giver gives to a new channel.

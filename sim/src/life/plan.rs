@@ -223,6 +223,25 @@ pub(super) enum Sharing {
     InTurn,
 }
 
+/// A removal that needs several rare choices at once. Some seeds make those for all families, so that it meets each reader in CI.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Focus {
+    PowerCut,
+    TrimOldest,
+    Idle,
+}
+
+impl Focus {
+    fn of(seed: u64) -> Option<Focus> {
+        match seed % 20 {
+            3 => Some(Focus::PowerCut),
+            7 => Some(Focus::TrimOldest),
+            11 => Some(Focus::Idle),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) roles: Vec<(Role, Program)>,
@@ -238,6 +257,8 @@ pub(super) struct Plan {
     /// The chance in percent that a room is deleted before it has been read.
     pub(super) haste: u64,
     pub(super) sharing: Sharing,
+    /// Most sends wait only until their records are written, which leaves something for a power cut to take.
+    pub(super) seldom_syncs: bool,
     pub(super) has_token: bool,
     /// The server gets its data directory back from the programs that borrow it.
     pub(super) has_standby: bool,
@@ -254,7 +275,7 @@ impl Plan {
         let orders = [Order::Set, Order::Repeat, Order::Truncate, Order::Delete, Order::DeleteGuestCursors];
         let far = (rng.pick(&[DEVICE, DEVICE, APPS[0]]), rng.pick(&[SECOND / 2, 2 * SECOND]));
         let mut plan = Plan {
-            roles: draw_roles(&mut rng, checks_growth),
+            roles: draw_roles(&mut rng, checks_growth || Focus::of(seed).is_some()),
             faults,
             orders: orders.into_iter().filter(|_| rng.percent(50)).collect(),
             families: Family::ALL.map(|family| (family, Setup::any(family, &mut rng))).into(),
@@ -264,14 +285,30 @@ impl Plan {
             reuses_names: rng.percent(80),
             haste: rng.pick(&[1, 20, 100]),
             sharing: rng.pick(&[Sharing::Any, Sharing::Any, Sharing::ByKey, Sharing::InTurn]),
+            seldom_syncs: rng.percent(25),
             has_token: rng.percent(20),
             has_standby: rng.percent(60),
             checks_growth,
         };
         if checks_growth {
             plan.make_steady();
+        } else if let Some(focus) = Focus::of(seed) {
+            plan.focus_on(focus);
         }
         plan
+    }
+
+    fn focus_on(&mut self, focus: Focus) {
+        self.families.values_mut().for_each(|setup| setup.focus_on(focus));
+        self.orders.retain(|order| *order != Order::Set);
+        match focus {
+            Focus::PowerCut => (self.faults, self.seldom_syncs) = (vec![Fault::PowerCut], true),
+            Focus::TrimOldest => {}
+            Focus::Idle => {
+                self.faults.push(Fault::Silence);
+                self.readings.values_mut().for_each(|reading| reading.follows = false);
+            }
+        }
     }
 
     /// Gives every channel a bound, and every room a new name.

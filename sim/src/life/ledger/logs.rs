@@ -346,7 +346,7 @@ impl Ledger {
     pub(in crate::life) fn full(&self, machine: Machine) -> Vec<ChannelName> {
         self.names_where(machine, |log| {
             let retention = log.options.unwrap_or_default().retention;
-            let keeps = retention.is_queue() || retention.keep_records.or(retention.keep_bytes).is_some();
+            let keeps = retention.keep_records.or(retention.keep_bytes).is_some();
             log.is_nearly_full() && (keeps || retention.when_full != WhenFull::TrimOldest)
         })
     }

@@ -46,6 +46,7 @@ impl Run {
             let wait = random(|rng| {
                 rng.pick(&[Wait::Flush, Wait::Written, Wait::Written, Wait::Durable, Wait::Append])
             });
+            let wait = if self.life.plan.seldom_syncs && chance(90) { Wait::Written } else { wait };
             let wait = if chance(2) { Wait::Close } else { wait };
             if let Err(error) = self.send(&outlet, wait, chance(2)).await {
                 if error.kind() == ErrorKind::Poisoned {
@@ -114,7 +115,11 @@ impl Run {
                 _ => pause(4 * SECOND).await,
             }
         }
-        let wait = random(|rng| rng.pick(&[Wait::Flush, Wait::Close]));
+        let wait = if self.life.plan.seldom_syncs {
+            Wait::Written
+        } else {
+            random(|rng| rng.pick(&[Wait::Flush, Wait::Close]))
+        };
         self.send(&self.outlet(&room, true).await?, wait, chance(15)).await
     }
 

@@ -1,5 +1,7 @@
 //! Reads the builders' sources, so that a new option cannot stay out of the simulation unnoticed.
 
+#![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -44,8 +46,8 @@ const EXEMPT: &[(&str, &[&str], &str)] = &[
     ("WorkerBuilder", &["over"], NO_STREAMS),
     (
         "TypedBuilder",
-        &["transform", "encrypt", "origin", "trust"],
-        "they change payloads, and not which records are kept",
+        &["transform", "encrypt", "origin", "trust", "wait_for_upgrade"],
+        "they concern the encoding of payloads, and not which records are kept",
     ),
     ("TypedBuilder", &["partitions", "partitioned"], NO_PARTITIONS),
 ];
