@@ -319,6 +319,8 @@ impl Plan {
         }
         self.orders.retain(|order| *order != Order::Set);
         (self.reuses_names, self.haste) = (false, 20);
+        // A program that only borrows the directory lets no channel expire that it has found there (docs/many-channels.md).
+        self.has_standby = true;
     }
 
     /// The flows that read this family.

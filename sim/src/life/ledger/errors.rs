@@ -7,7 +7,7 @@ use netchan_proto::Instant;
 use super::logs::History;
 use super::{Cause, Ledger, Span, before_aftermath};
 use crate::life::families::Family;
-use crate::life::plan::{Fault, HUB, Program, Role};
+use crate::life::plan::{Fault, HUB, Order, Program, Role};
 use crate::runtime::{note, now};
 
 impl Ledger {
@@ -101,6 +101,12 @@ impl Ledger {
                 was_deleted
                     || logs().all(|log| log.created >= since || log.gone.is_some())
                     || after(Fault::Restore)
+            }
+            ErrorKind::NoCursor
+                if matches!(role, Some(Role::Guests(_)))
+                    && self.plan.orders.contains(&Order::DeleteGuestCursors) =>
+            {
+                true
             }
             ErrorKind::Deleted | ErrorKind::OtherLog | ErrorKind::NoCursor => {
                 was_deleted || after(Fault::Restore)

@@ -11,8 +11,8 @@ use netchan_store::{Log, Store};
 
 use super::removals::Removal;
 use super::{Cause, Ledger};
-use crate::life::Coverage;
 use crate::life::families::{Family, Giver};
+use crate::life::{Coverage, SECOND};
 use crate::process_disk::Changes;
 use crate::runtime::{Machine, note, now};
 
@@ -346,7 +346,11 @@ impl Ledger {
     pub(in crate::life) fn full(&self, machine: Machine) -> Vec<ChannelName> {
         self.names_where(machine, |log| {
             let retention = log.options.unwrap_or_default().retention;
-            let keeps = retention.keep_records.or(retention.keep_bytes).is_some();
+            // A queue removes only closed segments, so it may stay full after its jobs are finished.
+            let is_stuck =
+                log.places.last().is_none_or(|place| now().since(self.places[*place].written) > 20 * SECOND);
+            let keeps = (retention.is_queue() && is_stuck)
+                || retention.keep_records.or(retention.keep_bytes).is_some();
             log.is_nearly_full() && (keeps || retention.when_full != WhenFull::TrimOldest)
         })
     }
