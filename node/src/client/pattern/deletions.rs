@@ -311,7 +311,11 @@ impl PatternCore {
     /// Returns true if a log that it has never seen was this receiver's to read.
     fn would_have_read(&self, name: &ChannelName, log: LogId) -> bool {
         // A position in a later log shows that an earlier run has passed this one.
-        let is_passed = self.channels.get(name).is_some_and(|later| self.position_of(later).is_some());
+        // A known log that is gone itself may be an earlier one, which a restore has taken away.
+        let exists =
+            |known: &&MatchingChannel| known.recreated.is_none() && (known.is_listed || self.is_listing);
+        let is_passed =
+            self.channels.get(name).filter(exists).is_some_and(|later| self.position_of(later).is_some());
         (self.options.follow || self.keeps_place())
             && self.options.selects(name)
             && (self.share.is_some() || self.options.pattern.matches(name))

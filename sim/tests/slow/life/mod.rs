@@ -123,3 +123,9 @@ fn a_seed_repeats_step_for_step() {
     assert_eq!(first.len(), 10);
     assert_eq!(hashes(), first);
 }
+
+/// A restore takes away a log that a projection reads, and its successor is deleted before the projection has connected again (275).
+#[test]
+fn seeds_that_have_found_faults_pass() {
+    assert_eq!(run(275, false).violation, None, "replay with --life --seed 275 --trace");
+}
