@@ -197,6 +197,8 @@ async fn positions_without_a_place_and_logs_without_an_entry_are_reported_too() 
 }
 
 // NC-REM-019
+// Filling the list takes minutes without optimisation: `cargo test --release --test library -- --ignored missed`.
+#[cfg(not(debug_assertions))]
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn a_reader_that_has_missed_too_many_deletions_is_told_so_once() {
@@ -209,10 +211,13 @@ async fn a_reader_that_has_missed_too_many_deletions_is_told_so_once() {
     drop(receiver);
     node.delete("chat/1").await.unwrap();
     send(&node, "chat/1", 1).await;
+    // A paused clock would jump to the next timer at each wait for the disk.
+    tokio::time::resume();
     for _ in 0..16_384 {
         node.create("other", Settings::default()).await.unwrap();
         node.delete("other").await.unwrap();
     }
+    tokio::time::pause();
     let mut receiver = open().await;
     assert_eq!(drain(&mut receiver).await, ["MissedDeletions", "Deleted", "chat/1 0"]);
     receiver.commit_received().await.unwrap();
