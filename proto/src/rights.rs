@@ -74,8 +74,8 @@ impl Rights {
         rules.fold(self.everywhere, |all, rule| all.and(rule.may))
     }
 
-    /// What is certainly permitted for all channels that match `pattern`. A rule counts if it has the same pattern, if it ends in
-    /// `/**` and `pattern` is below that, or if `pattern` means one channel.
+    /// Returns the permissions that hold for every channel that matches `pattern`. A rule counts if it has the same pattern, if it
+    /// ends in `/**` and `pattern` is below that, or if `pattern` means one channel.
     pub(crate) fn on_all(&self, pattern: &Pattern) -> Permissions {
         let text = pattern.as_str();
         if let Ok(channel) = ChannelName::new(text.split_once('@').map_or(text, |(base, _)| base)) {

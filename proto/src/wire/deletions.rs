@@ -10,7 +10,7 @@ use crate::limits::MAX_LIST;
 use crate::pattern::Pattern;
 use crate::types::{ChannelName, LogId, Offset};
 
-/// What PATTERN_CURSOR does to the pattern cursor's place in the list of deletions.
+/// The change that PATTERN_CURSOR makes to the pattern cursor's place in the list of deletions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeletionsPlace {
