@@ -72,7 +72,10 @@ impl Log {
         }
         tracing::info!(channel = %log.name, ?settings, "changed the channel's settings");
         log.trim(&options, now);
-        log.has_space_again();
+        // Appends that were refused until now may have to wait instead, and then none of them looks for space again.
+        if !log.has_space_again() {
+            writer.retry_if_blocked(log, now);
+        }
         writer.arm_timer(log, now);
         Ok(())
     }

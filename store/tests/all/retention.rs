@@ -280,6 +280,19 @@ fn a_full_volume_holds_appends_back_where_it_shall_block_until_there_is_room() {
     scene.many(1);
 }
 
+// NC-DSK-086
+#[test]
+fn a_log_that_is_set_to_block_while_it_is_full_goes_on_once_there_is_room() {
+    let scene = full(WhenFull::Fail, None);
+    assert!(matches!(until_refused(&scene, 1000), Some(AppendError::NoSpace { .. })));
+    scene.log.set_retention(Retention { when_full: WhenFull::Block, ..Retention::default() }).unwrap();
+    assert!(matches!(scene.one(), Err(AppendError::Full)));
+    scene.disk.set_capacity(4 << 20);
+    scene.wait(1);
+    assert_eq!(with_cx(|cx| scene.log.poll_capacity(cx)), Poll::Ready(()));
+    scene.many(1);
+}
+
 /// The same where the volume has no byte more, and no share is to stay free.
 // NC-DSK-086
 #[test]
