@@ -177,7 +177,8 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     ///
     /// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
     /// program was away, even those that it has never seen. Both errors come again in the next run unless a commit or the saved
-    /// positions follow `Deleted`. Any commit counts for all deletions before it.
+    /// positions follow `Deleted`. Any commit counts for all deletions before it. A receiver that does not [follow](Self::follow)
+    /// ends with [`ErrorKind::NoChannel`] if the last channel was deleted; commit or save then too.
     ///
     /// A node remembers its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`]
     /// once; compare what the program knows with [`Node::channels`](crate::Node::channels) then.

@@ -181,12 +181,12 @@ impl Life {
         self.ledger().report.count("abandoned runs");
     }
 
-    /// Waits until there is no `complaint`. One that stays is a violation.
+    /// Waits until there is no `complaint`. One that stays is a violation, but a reader on a long line may take its time with a backlog.
     async fn expect(&self, complaint: impl Fn(&Ledger) -> Option<String>) {
-        let since = now();
+        let mut first_seen = BTreeMap::new();
         while !self.ledger().has_finding() {
             let Some(text) = complaint(&self.ledger()) else { return };
-            if now().since(since) > PATIENCE {
+            if now().since(*first_seen.entry(text.clone()).or_insert_with(now)) > PATIENCE {
                 self.ledger().violate(text);
             }
             sleep(2 * SECOND).await;

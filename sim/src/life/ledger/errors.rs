@@ -22,11 +22,14 @@ impl Ledger {
             log.was_full > recently || log.is_nearly_full() || log.gone.map(|(at, _)| at) > recently
         };
         let is_lost = |log: &History| log.rolled_back.is_some() || log.gone.is_some();
-        let is_explained =
-            self.logs.iter().any(|log| has_refused(log) || (report.records > 0 && is_lost(log)))
-                || self.affected(since, |cause| {
-                    cause.is_rough() || matches!(cause, Cause::Stopped(other) if is_other(*other))
-                });
+        // A sender that creates no channel queues records before it learns that there is none.
+        let is_missing =
+            |family: Family| self.logs.iter().all(|log| log.family != family || log.created >= since);
+        let is_explained = self.sent.iter().any(|sent| sent.ack.is_none() && is_missing(sent.family))
+            || self.logs.iter().any(|log| has_refused(log) || (report.records > 0 && is_lost(log)))
+            || self.affected(since, |cause| {
+                cause.is_rough() || matches!(cause, Cause::Stopped(other) if is_other(*other))
+            });
         if !is_explained {
             self.violate(format!("{program:?}, without a fault: {error}"));
         }

@@ -28,6 +28,7 @@ pub(super) struct Place {
     pub(super) written: Instant,
     /// The bytes of the batch and of the segment's head that begin with it.
     pub(super) bytes: u64,
+    pub(super) begins_segment: bool,
     /// The roll-back that has taken it away.
     pub(super) lost: Option<(Instant, Removal)>,
 }
@@ -158,7 +159,8 @@ impl Ledger {
         let Some(index) = self.logs.iter().rposition(|log| path.starts_with(&log.directory)) else { return };
         let (log, mut size) = (&mut self.logs[index], bytes.len() as u64);
         let Ok(batch) = Batch::verify(bytes, &log.id.0) else { return };
-        if std::mem::replace(&mut log.segment, Arc::clone(&path)) != path {
+        let mut begins_segment = std::mem::replace(&mut log.segment, Arc::clone(&path)) != path;
+        if begins_segment {
             size += HEAD;
         }
         log.bytes += size;
@@ -166,11 +168,11 @@ impl Ledger {
             log.was_full = Some(now());
         }
         for record in batch.records().flatten() {
-            self.add_place(index, &record, std::mem::take(&mut size));
+            self.add_place(index, &record, std::mem::take(&mut size), std::mem::take(&mut begins_segment));
         }
     }
 
-    fn add_place(&mut self, log: usize, record: &Record, bytes: u64) {
+    fn add_place(&mut self, log: usize, record: &Record, bytes: u64, begins_segment: bool) {
         let (id, offset, time) = (self.identify(record), record.offset.0, record.timestamp);
         // Recovery writes batches again that may not have been synced.
         if self.logs[log].places.get(offset as usize).is_some_and(|place| self.places[*place].time == time) {
@@ -184,7 +186,7 @@ impl Ledger {
         history.places.push(self.places.len());
         history.highest.1 = history.highest.1.max(offset + 1);
         self.sent[id].places.push(self.places.len());
-        self.places.push(Place { id, log, offset, time, written: now(), bytes, lost: None });
+        self.places.push(Place { id, log, offset, time, written: now(), bytes, begins_segment, lost: None });
         self.copied(id, log);
     }
 

@@ -14,8 +14,8 @@ use crate::life::families::{Family, NEVER_FREE, SHORT_IDLE};
 use crate::life::plan::{APPS, Fault, Flow};
 use crate::runtime::{Machine, note, now, wall_time};
 
-/// The bytes that a log may have had beyond those of its records: a segment that was truncated in part, and empty ones.
-const UNCOUNTED: u64 = 28 << 10;
+/// The bytes that a log may have had beyond those of its records: the heads of empty segments.
+const UNCOUNTED: u64 = 12 << 10;
 /// A log makes room before it writes, so an append that is not on the disk yet may have filled it.
 const LARGEST_BATCH: u64 = 48 << 10;
 /// A pattern of more channels than this may not use the idle ones.
@@ -198,9 +198,12 @@ impl Ledger {
         })
     }
 
-    /// The most bytes that these records can take.
+    /// The most bytes that these records can take. Truncated records take theirs until their whole segment goes.
     fn bytes_in(&self, log: &History, range: &Range<u64>) -> u64 {
-        let places = log.places.get(range.start as usize..range.end as usize).unwrap_or_default();
+        let earlier = log.places.get(..=range.start as usize).unwrap_or_default();
+        let start = earlier.iter().rposition(|place| self.places[*place].begins_segment);
+        let places =
+            log.places.get(start.unwrap_or(range.start as usize)..range.end as usize).unwrap_or_default();
         places.iter().map(|place| self.places[*place].bytes).sum::<u64>() + UNCOUNTED
     }
 

@@ -9,7 +9,7 @@ use super::Ledger;
 use super::logs::{History, Place};
 use super::removals::Removal;
 use crate::life::families::Family;
-use crate::life::plan::{Flow, HUB};
+use crate::life::plan::{DEVICE, Flow, HUB};
 use crate::runtime::{note, now};
 
 /// The length of a node's list of deletions, with shrunk tables.
@@ -126,8 +126,10 @@ impl Ledger {
         let sources: Vec<usize> = (0..self.logs.len()).filter(|log| is_source(&self.logs[*log])).collect();
         // A push with a cursor then stops that channel, until an operator deletes the copy or the cursor (docs/fleets.md).
         if error.to_string().contains("delete this copy") {
-            self.reader(Flow::Push).given_up.extend(sources.last());
-            return sources.len() > 1 && self.is_undone(HUB, Instant(0));
+            let present = sources.iter().rfind(|log| self.logs[**log].gone.is_none());
+            self.reader(Flow::Push).given_up.extend(present.or(sources.last()));
+            return sources.len() > 1
+                && [HUB, DEVICE].iter().any(|machine| self.is_undone(*machine, Instant(0)));
         }
         sources.len() > 1
     }

@@ -8,7 +8,7 @@ use netchan_proto::{Position, Start};
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
 use crate::life::ledger::View;
-use crate::life::plan::Flow;
+use crate::life::plan::{Flow, Role};
 use crate::life::program::Run;
 use crate::life::{SECOND, pause};
 use crate::runtime::{Sim, lock, now, sleep, timeout, wall_time};
@@ -126,6 +126,7 @@ impl Run {
         if !reading.follows {
             self.life.wait_for_visitors().await;
         }
+        let since = now();
         let Saved { positions, mut view, .. } = self.saved(flow, |saved| saved.clone());
         let builder = options! { self.life, self.receiver_of(flow.source().pattern(), reading.follows);
             resume(positions) if reading.saves;
@@ -143,6 +144,10 @@ impl Run {
                 Some(Ok(Some(received))) => {
                     let place = self.life.ledger().arrived(flow, &received.record);
                     view.entry(received.channel).or_default().extend(place);
+                }
+                Some(Err(error)) if error.kind() == ErrorKind::NoChannel && !reading.follows => {
+                    self.life.ledger().failed(self.program, Some(Role::Projection(flow)), since, &error);
+                    has_ended = true;
                 }
                 Some(Err(error)) => self.apply_report(flow, &mut view, error).await?,
                 Some(Ok(None)) => has_ended = true,

@@ -127,5 +127,7 @@ fn a_seed_repeats_step_for_step() {
 /// A restore takes away a log that a projection reads, and its successor is deleted before the projection has connected again (275).
 #[test]
 fn seeds_that_have_found_faults_pass() {
-    assert_eq!(run(275, false).violation, None, "replay with --life --seed 275 --trace");
+    for seed in [275, 1544] {
+        assert_eq!(run(seed, false).violation, None, "replay with --life --seed {seed} --trace");
+    }
 }
