@@ -155,6 +155,11 @@ impl ErrorKind {
         matches!(self, ErrorKind::Gap { .. } | ErrorKind::Truncated { .. })
     }
 
+    /// Returns true for the errors by which a pattern's receiver reports deletions, and then continues.
+    pub(crate) fn is_deletion_report(self) -> bool {
+        matches!(self, ErrorKind::Deleted | ErrorKind::MissedDeletions)
+    }
+
     /// Whether the same call may succeed later without any change by the caller.
     #[must_use]
     pub fn is_retryable(self) -> bool {

@@ -162,8 +162,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// pass the deletion in it.
     fn return_next(&mut self) -> Option<Result<Option<Received>, Error>> {
         let next = self.try_next()?;
-        let kind = next.as_ref().err().map(Error::kind);
-        if matches!(kind, Some(ErrorKind::Deleted | ErrorKind::MissedDeletions)) {
+        if next.as_ref().is_err_and(|error| error.kind().is_deletion_report()) {
             self.driver().confirm_report();
         }
         Some(next)
@@ -200,8 +199,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// later are read as after [`PatternBuilder::from`].
     pub fn seek(&mut self, start: Start) {
         // A deletion concerns every start, and the next one waits until it is returned.
-        self.pending_error
-            .take_if(|error| !matches!(error.kind(), ErrorKind::Deleted | ErrorKind::MissedDeletions));
+        self.pending_error.take_if(|error| !error.kind().is_deletion_report());
         (self.failure, self.is_over) = (Failure::default(), false);
         self.driver().seek(start);
     }

@@ -29,8 +29,7 @@ impl Cursors {
     /// [`CursorError::Store`].
     pub fn renew_pattern(&self, asked: &PatternCursor, now: Timestamp) -> Result<(), CursorError> {
         self.state.change(|values| {
-            let key = key_of(&asked.cursor, &asked.pattern);
-            let old = values.get(&key).and_then(|value| StoredPattern::decode(&key, value));
+            let old = values.pattern(&asked.cursor, &asked.pattern);
             let before = old.as_ref().and_then(|old| old.place);
             let place = match asked.place {
                 // It never moves back for a receiver that was replaced, nor past the list of a node that was restored.

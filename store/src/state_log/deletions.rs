@@ -82,11 +82,6 @@ fn take_offset(rest: &mut &[u8]) -> Option<Offset> {
 }
 
 impl Values<'_> {
-    /// The pattern cursors whose keys begin with `prefix`.
-    pub(crate) fn patterns<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = StoredPattern> + 'a {
-        self.scan(prefix).filter_map(|(key, value)| StoredPattern::decode(key, value))
-    }
-
     pub(crate) fn last_dropped_deletion(&self) -> u64 {
         self.get(LAST_DROPPED).and_then(|value| value.first_chunk().copied()).map_or(0, u64::from_le_bytes)
     }
@@ -125,10 +120,7 @@ impl Values<'_> {
         last: u64,
         visible: impl Fn(&ChannelName) -> bool,
     ) -> DeletionsReply {
-        let stored = asked.cursor.as_ref().and_then(|cursor| {
-            let key = pattern_entry::key_of(cursor, &asked.pattern);
-            StoredPattern::decode(&key, self.get(&key)?)
-        });
+        let stored = asked.cursor.as_ref().and_then(|cursor| self.pattern(cursor, &asked.pattern));
         let mut page = DeletionsReply::default();
         (page.after, page.next) = (asked.after.or(stored.as_ref().and_then(|stored| stored.place)), last);
         let Some(after) = page.after else { return page };

@@ -37,6 +37,22 @@ impl Drop for ChannelUse {
 }
 
 impl Store {
+    /// Durably sets the expiry of all channels to "never", and returns those that had one. Opens no log. Blocks on the disk.
+    pub(crate) fn lift_expiry(&self) -> Result<Vec<(ChannelName, Settings)>, StoreError> {
+        // A channel without a stored expiry would get that of its PUT again (spec/31-http.md).
+        let never = Settings::default().expire_idle(None).expire_at(None);
+        let mut lifted = Vec::new();
+        for channel in self.all_channels() {
+            let mut slot = locked(&channel.slot);
+            let before = slot.expiry.as_ref().map(|expiry| expiry.settings.clone());
+            if let Some(before) = before.filter(Settings::expires) {
+                self.set_expiry(&channel, &mut slot, &never)?;
+                lifted.push((slot.meta.name.clone(), before));
+            }
+        }
+        self.0.state.sync().map(|()| lifted)
+    }
+
     /// Marks a channel as being read, if it exists. Blocks on the disk.
     #[must_use]
     pub fn begin_use(&self, name: &ChannelName) -> Option<ChannelUse> {

@@ -27,7 +27,7 @@ pub use self::nodes::Listed;
 use self::nodes::Part;
 use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::event::{Event, Events, Source};
 use crate::machine::Machine;
 use crate::sync::Mutex;
@@ -169,7 +169,7 @@ impl HoldersCore {
         *lock(&self.logs) = Logs::default();
         (self.options.start, self.start) = (start, Some(start));
         (self.is_closing, self.has_ended, self.failure) = (!self.options.follow, false, None);
-        self.errors.retain(|error| matches!(error.kind(), ErrorKind::Deleted | ErrorKind::MissedDeletions));
+        self.errors.retain(|error| error.kind().is_deletion_report());
         for index in 0..self.parts.len() {
             let mut core =
                 self.parts[index].core.take().unwrap_or_else(|| self.core_for(&self.parts[index].listed));
