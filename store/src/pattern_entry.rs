@@ -2,8 +2,6 @@
 
 use netchan_proto::{CursorName, Pattern, Timestamp};
 
-use crate::state_log::Values;
-
 /// The prefix of all their keys.
 pub(crate) const PREFIX: &[u8] = b"pattern-cursor/";
 
@@ -32,18 +30,6 @@ pub(crate) fn prefix_of(cursor: &CursorName) -> Vec<u8> {
 
 pub(crate) fn key_of(cursor: &CursorName, pattern: &Pattern) -> Vec<u8> {
     [&prefix_of(cursor), pattern.as_str().as_bytes()].concat()
-}
-
-impl Values<'_> {
-    pub(crate) fn pattern(&self, cursor: &CursorName, pattern: &Pattern) -> Option<StoredPattern> {
-        let key = key_of(cursor, pattern);
-        StoredPattern::decode(&key, self.get(&key)?)
-    }
-
-    /// The pattern cursors whose keys begin with `prefix`.
-    pub(crate) fn patterns<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = StoredPattern> + 'a {
-        self.scan_after(prefix, None).filter_map(|(key, value)| StoredPattern::decode(key, value))
-    }
 }
 
 impl StoredPattern {

@@ -8,6 +8,7 @@ mod cursor_index;
 mod deletions;
 mod marks;
 pub(crate) mod notes;
+mod patterns;
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
