@@ -1,16 +1,12 @@
 //! Creating channels, changing their settings, and deleting their oldest records. All of it may block on the disk.
 
-use std::time::Duration;
-
 use netchan_proto::wire::{Before, Description, SettingsChange, Truncate};
 use netchan_proto::{ChannelName, LogOptions, Offset, Partitions, Settings, Start};
-use netchan_store::{ChannelSettings, Log, MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES};
+use netchan_store::{ChannelSettings, Log};
 
 use crate::core::node::NodeCore;
+use crate::core::options::{MIN_IDLE, check_compression, merge};
 use crate::error::{Error, ErrorKind};
-
-/// With less, a channel could expire before its first record. A 0 may also be meant as "never".
-pub(super) const MIN_IDLE: Duration = Duration::from_secs(1);
 
 impl NodeCore {
     /// Returns the options of a new channel whose creator has `chosen` these settings, and the settings with its expiry. Blocks.
@@ -167,23 +163,6 @@ impl NodeCore {
             settings: actual,
         }
     }
-}
-
-/// Refuses a compression that this build lacks: the records would be stored without it.
-pub(crate) fn check_compression(options: &LogOptions) -> Result<(), Error> {
-    if options.compression.is_known() {
-        return Ok(());
-    }
-    let what =
-        format!("this node was built without {} compression; nothing was changed", options.compression);
-    Err(Error::new(ErrorKind::Unsupported, what))
-}
-
-/// `options` with the given settings applied, within the limits that a log has.
-pub(crate) fn merge(settings: &Settings, options: &LogOptions) -> LogOptions {
-    let mut options = settings.apply_to(options);
-    options.segment_bytes = options.segment_bytes.clamp(MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES);
-    options
 }
 
 pub(crate) fn settings(log: &Log) -> Result<ChannelSettings, Error> {

@@ -6,7 +6,7 @@ use netchan_proto::settings::Setting;
 use netchan_proto::{ChannelName, LogOptions, Pattern, Settings, retirement};
 use netchan_store::Standby;
 
-use super::channels::{MIN_IDLE, check_compression, merge};
+use super::options::{MIN_IDLE, check_compression, merge};
 use crate::error::{Error, ErrorKind};
 
 /// Each new channel is matched against all patterns, and the file of a standby must hold them.

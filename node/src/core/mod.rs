@@ -13,6 +13,7 @@ pub(crate) mod job_records;
 pub(crate) mod loan;
 pub mod location;
 pub mod node;
+pub(crate) mod options;
 mod random;
 pub(crate) mod receivers;
 pub(crate) mod spare_port;

@@ -5,9 +5,10 @@ use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef,
 use netchan_store::{AppendError, Log, LogOptions, Retention};
 
 use super::error_frame::error_frame;
-use crate::core::channels::{merge, settings};
+use crate::core::channels::settings;
 use crate::core::groups::JobGroup;
 use crate::core::node::NodeCore;
+use crate::core::options::merge;
 use crate::error::Error;
 
 /// The results, but for those that callers got.

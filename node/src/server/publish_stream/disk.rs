@@ -7,8 +7,8 @@ use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, Publish
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
 
-use crate::core::channels::check_compression;
 use crate::core::node::{NodeCore, agree};
+use crate::core::options::check_compression;
 use crate::error::Error;
 use crate::server::error_frame::error_frame;
 use crate::server::job_result::{Claimed, OwnedClaim};
