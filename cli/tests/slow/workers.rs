@@ -1,6 +1,8 @@
 //! `netchan work` and `call`: several processes share the records of a channel, also when some of them are killed.
 
 #[cfg(target_os = "linux")]
+mod deploys;
+#[cfg(target_os = "linux")]
 mod lost_jobs;
 mod one_name;
 mod queues;

@@ -15,7 +15,7 @@ use netchan_store::ClusterFile;
 
 pub(crate) use self::collectors::Collector;
 use crate::core::node::NodeCore;
-use crate::driver::notices::NOTICE_TIME;
+use crate::driver::FAR_FUTURE;
 use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::target::{Remote, meant_by};
@@ -126,7 +126,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let mut telling: Vec<_> = seeds.into_iter().map(|seed| Box::pin(self.tell(seed, &notice))).collect();
         let mut told =
             Err(Error::new(ErrorKind::Config, "name another, permanent node of the cluster to join"));
-        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(NOTICE_TIME));
+        // Each seed is given up when it is silent.
+        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(FAR_FUTURE));
         poll_fn(|cx| {
             telling.retain_mut(|telling| {
                 let Poll::Ready(stored) = telling.as_mut().poll(cx) else { return true };

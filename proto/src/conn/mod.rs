@@ -394,7 +394,11 @@ impl Connection {
             }
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
             (Phase::Ready, None) => Some((self.next_ping(), Deadline::Ping)),
-            _ => Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
+            // A stranger must not keep a connection open by sending slowly. A dialler has chosen its peer.
+            _ if self.config.side == Side::Listener => {
+                Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake))
+            }
+            _ => Some((self.last_received.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }
     }
 

@@ -1,6 +1,7 @@
 """The base of all classes of both front ends: a session, and the node that it talks to."""
 
 import threading
+import time
 from collections.abc import Callable
 from typing import Generic, Literal, TypeAlias, TypeVar
 
@@ -43,6 +44,13 @@ class Handle(Generic[S]):
         if self._session.error and not self._error_reported:
             self._check()
         return self._session.finished
+
+    def _prolonged(self, error: Timeout) -> float:
+        """Return the time for the next step of a handshake that outlasts `open_timeout`, or raise `error`."""
+        left = self._session.last_step + (self._endpoint.open_timeout or 0) - time.monotonic()
+        if left <= 0:
+            raise error
+        return left
 
     def _timeout(self, awaited: str) -> Timeout:
         failure = self._session.failure

@@ -7,7 +7,7 @@ from typing import Self
 
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
 from ._loop_driver import LoopDriver
-from .errors import Closed, Error
+from .errors import Closed, Error, Timeout
 
 
 # All code of an object runs on one thread here, so it need not take the lock.
@@ -29,8 +29,13 @@ class OnLoop(Handle[S]):
     async def open(self) -> Self:
         """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
         self._is_open = True
+        timeout, is_accepted = self._endpoint.open_timeout, False
         try:
-            await self._wait(lambda: self._session.accepted, self._endpoint.open_timeout, "the node")
+            while not is_accepted:
+                try:
+                    is_accepted = await self._wait(lambda: self._session.accepted, timeout, "the node")
+                except Timeout as error:
+                    timeout = self._prolonged(error)
         except BaseException:
             await self._abort()
             raise
@@ -76,7 +81,7 @@ class OnLoop(Handle[S]):
         try:
             with suppress(Error):  # the driver logs the loss
                 await self._wait(
-                    lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements"
+                    lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements"
                 )
         finally:
             await self._abort()

@@ -10,7 +10,7 @@ from typing import Self
 from ._endpoint import Endpoint
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
 from ._thread_driver import ThreadDriver
-from .errors import Error
+from .errors import Error, Timeout
 
 _LOCK_TIMEOUT = 10.0
 
@@ -19,8 +19,13 @@ class Threaded(Handle[S]):
     def _attach(self, endpoint: Endpoint, session: S, renew: Callable[[], S] | None = None) -> None:
         super()._attach(endpoint, session, renew)
         self._drive()
+        timeout, is_open = endpoint.open_timeout, False
         try:
-            self._wait(lambda: session.accepted, endpoint.open_timeout, "the node")
+            while not is_open:
+                try:
+                    is_open = self._wait(lambda: session.accepted, timeout, "the node")
+                except Timeout as error:
+                    timeout = self._prolonged(error)
         except BaseException:
             self._driver.stop()
             raise
@@ -66,6 +71,6 @@ class Threaded(Handle[S]):
             return self.close()
         try:
             with suppress(Error):  # the driver logs the loss
-                self._wait(lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements")
+                self._wait(lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements")
         finally:
             self._driver.stop()

@@ -92,7 +92,7 @@ impl<Rt: Runtime> Worker<Rt> {
     /// each gap at once, does the other jobs, and returns the first gap at its end.
     ///
     /// # Cancel safety
-    /// Dropped, it takes no more jobs, and those that are worked on have failed.
+    /// Dropped, it takes no more jobs, and those that are worked on go back without losing an attempt.
     pub fn run<F, W, R, E>(self, at_once: usize, work: F) -> Rt::Output<Result<(), Error>>
     where
         F: Fn(Arc<Job<Rt>>) -> W + Send + Sync + 'static,
@@ -121,10 +121,12 @@ impl<Rt: Runtime> Worker<Rt> {
     ) -> Rt::Output<Result<(), Error>> {
         Rt::try_run(async move {
             let errors = Arc::new(Errors::default());
-            let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
+            let mut tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
                 .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&errors)))))
                 .collect();
-            for task in tasks {
+            // It is dropped before the tasks, so that their jobs find the worker stopping.
+            let _stops = StopOnDrop(self.intake());
+            for task in &mut tasks {
                 task.await;
             }
             self.intake.begin_close();
@@ -134,6 +136,14 @@ impl<Rt: Runtime> Worker<Rt> {
             errors.failure.get().cloned().map_or(ended, Err)?;
             errors.gap.get().cloned().map_or(Ok(()), Err)
         })
+    }
+}
+
+struct StopOnDrop(Arc<Intake>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.begin_close();
     }
 }
 

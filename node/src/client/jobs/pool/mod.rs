@@ -206,6 +206,10 @@ impl HoldsJobs for Pool {
         let state = lock(&self.state);
         state.abandoned + state.queues.iter().map(|queue| queue.unfinished()).sum::<usize>()
     }
+
+    fn interrupt(&self, now: Instant, returns_at: Instant) {
+        lock(&self.state).queues.iter().for_each(|queue| queue.interrupt(now, returns_at));
+    }
 }
 
 /// A task that waits for a job.

@@ -10,7 +10,7 @@ use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED};
 use netchan_proto::wire::{End, GapReason, Opened, Roles, StreamId, Work};
 use netchan_proto::{Instant, Offset};
 
-use super::{Answer, WorkQueue, replies, wake};
+use super::{Answer, State, WorkQueue, replies, wake};
 use crate::client::jobs::Role;
 use crate::error::{Error, ErrorKind};
 use crate::event::Source;
@@ -50,6 +50,9 @@ impl Role for WorkerRole {
 
     fn work(&mut self, flow: Option<&mut MessageFlow>, now: Instant) {
         let mut state = lock(&self.queue.state);
+        if state.returns_taken_at(self.work.assign).is_some_and(|at| at <= now) {
+            state.return_taken();
+        }
         let Some(flow) = flow else {
             state.keep_leases(None, &self.work, false, now);
             let has_answers_only = state.is_closing && state.taken.is_empty() && state.ended.is_none();
@@ -207,11 +210,17 @@ impl Role for WorkerRole {
     }
 
     fn finish(&mut self, why: Option<Error>) {
-        let has_lost_answers = lock(&self.queue.state).has_lost_answers;
-        let why = why.or_else(|| {
-            let text = "the connection was lost before the last answers had taken effect: their jobs may be done again";
-            has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).of(&self.queue.name).for_good())
-        });
+        let unfinished = match *lock(&self.queue.state) {
+            State { has_lost_answers: true, .. } => Some(
+                "the connection was lost before the last answers had taken effect: their jobs may be done again",
+            ),
+            State { has_returned_taken: true, .. } => {
+                Some("jobs have outlasted the shutdown, and will be done again")
+            }
+            _ => None,
+        };
+        let why =
+            why.or_else(|| Some(Error::new(ErrorKind::JobLost, unfinished?).of(&self.queue.name).for_good()));
         let lost = why.clone().unwrap_or_else(|| Error::new(ErrorKind::Closed, "the worker has ended"));
         self.lost(&lost, false);
         let mut state = lock(&self.queue.state);
@@ -231,11 +240,12 @@ impl Role for WorkerRole {
 
     fn deadline(&self) -> Option<Instant> {
         let state = lock(&self.queue.state);
+        let leases = state.contact.deadline.into_iter().chain(state.returns_taken_at(self.work.assign));
         if let Some(share) = &state.share {
-            return share.deadline.into_iter().chain(state.contact.deadline).min();
+            return leases.chain(share.deadline).min();
         }
         let times =
             [state.gives_back_at(), state.speaks_at(self.work.lease), state.gives_up_at(self.work.lease)];
-        times.into_iter().flatten().chain(state.contact.deadline).min()
+        times.into_iter().flatten().chain(leases).min()
     }
 }
