@@ -243,7 +243,7 @@ async fn remote_worker(hub: &Node, by_key: bool) -> (Node, netchan::Worker) {
 async fn a_job_that_a_stop_interrupts_loses_no_attempt() {
     for by_key in [false, true] {
         let hub = node_with(1).await;
-        for stop in ["the job outlasts it", "the job gives up", "the run is dropped"] {
+        for stop in ["the job outlasts it", "the job gives up", "the job fails", "the run is dropped"] {
             let (node, worker) = remote_worker(&hub, by_key).await;
             let (began, mut attempts) = tokio::sync::mpsc::unbounded_channel();
             let running = tokio::spawn(worker.run(1, move |job| {
@@ -251,6 +251,7 @@ async fn a_job_that_a_stop_interrupts_loses_no_attempt() {
                 async move {
                     match stop {
                         "the job gives up" => Err(job.lost().await.to_string()),
+                        "the job fails" => take(SECOND).await.and(Err("its child was killed".into())),
                         _ => take(3600 * SECOND).await,
                     }
                 }

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
-use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target};
+use netchan::{
+    BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target, parse_names,
+};
 use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, Command, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
@@ -21,7 +23,12 @@ static ONLY_READS: AtomicBool = AtomicBool::new(false);
 pub(crate) fn install(command: &Command) {
     let only_reads = match command {
         Command::Ls(_) | Command::Info(_) | Command::Members(_) | Command::Find(_) => true,
+        Command::Cursor(cursor) => cursor.only_reads(),
         Command::Recv(recv) => recv.no_follow && recv.cursor.is_none() && recv.wait.is_none(),
+        Command::Copy(copy) => {
+            let is_sent_away = parse_names(&copy.to).is_ok_and(|(remote, _)| remote.is_some());
+            is_sent_away && !copy.follow && copy.cursor.is_none() && copy.wait.is_none()
+        }
         _ => false,
     };
     ONLY_READS.store(only_reads, Ordering::Relaxed);

@@ -49,6 +49,7 @@ fn commands_that_only_read_leave_a_writer_on_another_mount_alone() {
     let script = r#"share a; share b; serve a/data
         echo one | "$NC" send $AT/x
         "$NC" ls --data-dir b/data | grep -c '^x'; "$NC" info x --data-dir b/data >/dev/null; all b/data
+        "$NC" cursor ls --data-dir b/data >/dev/null
         echo two | "$NC" send $AT/x --wait 1s; all a/data"#;
     run(script).inspect(|lines| assert_eq!(*lines, ["1", "one", "one two"]));
 }

@@ -93,9 +93,7 @@ fn link(node: String, line: Line) -> String {
         for client in listener.incoming().map_while(Result::ok) {
             let (node, [up, down]) = (node.clone(), free_at.clone());
             thread::spawn(move || {
-                // A node learns of a connection when its first bytes arrive.
                 let packets = packets_of(client.try_clone().unwrap(), line, up);
-                thread::sleep(line.delay);
                 let Ok(node) = TcpStream::connect(node) else { return };
                 let answers = packets_of(node.try_clone().unwrap(), line, down);
                 thread::spawn(|| deliver(answers, client));

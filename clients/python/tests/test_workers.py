@@ -186,7 +186,9 @@ def test_a_job_that_a_stop_interrupts_loses_no_attempt_and_one_that_exits_does(t
         signal.signal(signal.SIGUSR1, before)
     run(lambda: signal.default_int_handler(signal.SIGINT, None), KeyboardInterrupt)
     asyncio.run(cancel())
+    worker = netchan.Worker(target, attempts=1)
+    worker.run(lambda job: (attempts.append(job.attempt), worker.stop(), 1 / 0))
     run(lambda: sys.exit(1), SystemExit)
-    assert attempts == [1, 1, 1, 1]
+    assert attempts == [1, 1, 1, 1, 1]
     with netchan.Receiver(f"{target}.dead", start="earliest") as dead:
         assert dead.recv().payload == b"job"

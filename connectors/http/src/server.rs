@@ -13,7 +13,7 @@ use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE};
 use hyper::http::uri::Scheme;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use netchan::{Error, ErrorKind};
 use rustix::process::{Resource, getrlimit};
@@ -241,7 +241,9 @@ impl Shared {
         slot: &Slot,
         peer: &Peer,
     ) -> io::Result<Response> {
-        peer.is_proxy.store(is_proxied(request.headers()), Ordering::Relaxed);
+        let is_proxied = request.method() != Method::OPTIONS
+            && is_proxied(request.headers())
+            && request.uri().path().starts_with("/v1/");
         let is_event_source =
             request.headers().get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
         let may_stay = slot.admits(&request);
@@ -259,6 +261,10 @@ impl Shared {
         // A browser connects again after a closed connection, but never after an error status.
         if is_event_source && response.status() == StatusCode::SERVICE_UNAVAILABLE {
             return Err(io::Error::other("an event stream cannot be served now"));
+        }
+        // A stranger could say so too, to keep a slot for longer.
+        if is_proxied && response.status().is_success() {
+            peer.is_proxy.store(true, Ordering::Relaxed);
         }
         if response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
             peer.awaits_events.store(true, Ordering::Relaxed);

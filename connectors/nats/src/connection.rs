@@ -99,7 +99,14 @@ impl NatsBuilder {
         let address =
             address.ok_or_else(|| Error::Invalid(format!("invalid server {url}: write nats://HOST:PORT")))?;
         let mut options = self.options;
-        for file in self.pem_files {
+        // A pipe can be read only once.
+        #[cfg(unix)]
+        let is_pipe = |file: &PathBuf| {
+            file.metadata().is_ok_and(|it| std::os::unix::fs::FileTypeExt::is_fifo(&it.file_type()))
+        };
+        #[cfg(not(unix))]
+        let is_pipe = |_: &PathBuf| false;
+        for file in self.pem_files.into_iter().filter(|file| !is_pipe(file)) {
             if let Err(why) = read(file.clone()).await
                 && why.kind() == io::ErrorKind::FileTooLarge
             {

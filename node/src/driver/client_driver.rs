@@ -114,7 +114,7 @@ impl<Rt: Runtime> ClientLink<Rt> {
                 }
                 return match driver.poll_turn(machine, cx) {
                     Poll::Ready(Ok(())) => {
-                        if machine.connection().is_some_and(|connection| connection.last_received() >= now) {
+                        if machine.connection().is_some_and(|connection| connection.last_progress() >= now) {
                             Sign::Heard.give();
                         }
                         Poll::Ready(())

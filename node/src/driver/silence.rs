@@ -26,7 +26,7 @@ thread_local! {
 pub(super) enum Sign {
     /// A dialler's TCP handshake is complete.
     Accepted,
-    /// Bytes have arrived, or a step of the handshake is complete.
+    /// Bytes other than heartbeats have arrived, or a step of the handshake is complete.
     Heard,
     /// An attempt has failed, or its connection has ended soon. A node that turns every client away sends bytes too, so these do not count.
     Refused,

@@ -308,6 +308,7 @@ impl Connection {
         if count > 0 {
             self.traffic.bytes_in += count as u64;
             self.note_input(now);
+            self.note_progress(count, now);
             if self.input.is_within_frame() {
                 self.show_life(now);
             }
@@ -395,9 +396,11 @@ impl Connection {
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
             (Phase::Ready, None) => Some((self.next_ping(), Deadline::Ping)),
             // A stranger must not keep a connection open by sending slowly. A dialler has chosen its peer.
-            _ if self.config.side == Side::Listener => {
-                Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake))
-            }
+            // The time counts from the first byte, since a relay near the listener may connect long before that arrives.
+            _ if self.config.side == Side::Listener => Some((
+                self.liveness.first_input.unwrap_or(self.started).plus(HANDSHAKE_TIMEOUT),
+                Deadline::Handshake,
+            )),
             _ => Some((self.last_received.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }
     }

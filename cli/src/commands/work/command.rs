@@ -179,12 +179,12 @@ impl JobCommand {
         })
     }
 
-    /// A command may handle the signal and end with any code. Then only the guard tells it from one that has stopped its worker and failed.
+    /// The exit code does not tell: a command may handle the signal, and one may stop its worker and itself. Only the guard's signal does.
     async fn is_interrupted(&self, exit: CommandExit) -> bool {
-        if self.stop.asked().is_some() && !exit.is_by_signal() {
+        if self.stop.asked().is_some() || exit.is_by_signal() {
             sleep(SIGNAL_DELAY).await;
         }
-        (exit.is_by_signal() || self.guard.was_signalled()) && self.stop.asked_soon().await.is_some()
+        self.guard.was_signalled() && self.stop.asked_soon().await.is_some()
     }
 
     /// Tells the node and the guard again and again that the job is worked on.

@@ -25,7 +25,7 @@ use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
-use crate::stop::Stop;
+use crate::stop::{Hangup, Stop};
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
@@ -39,6 +39,8 @@ const MAX_GROWTH: u32 = 60;
 
 pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let (mut stop, mut stop_now) = Stop::listen_twice()?;
+    // A terminal that is closed then stops the worker gently too.
+    let _hangup = Hangup::listen(true)?;
     let command = JobCommand::new(&args, stop.clone())?;
     let channel = args.target.strip_suffix("@*").unwrap_or(&args.target);
     let target: Option<Target> = (!Pattern::is_meant(channel)).then(|| channel.parse()).transpose()?;

@@ -93,7 +93,7 @@ fn a_job_that_stops_its_worker_and_fails_is_dead_in_the_end() {
     let (_node, address) = serve(&dir);
     send(&dir, "q", &["poison"]);
     let work = format!(
-        "netchan work {address}/q --retries 1 --retry-delay 0s -- sh -c 'kill $PPID; sleep 0.3; exit 1'"
+        "netchan work {address}/q --retries 1 --retry-delay 0s -- sh -c 'kill $PPID; sleep 0.3; kill $$'"
     );
     dir.spawn_command(dir.shell(&format!("{work} && {work}"))).wait().success();
     assert_eq!(Vec::from_iter(payloads(&dir, "q.dead")), ["poison"]);

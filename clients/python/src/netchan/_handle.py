@@ -2,11 +2,12 @@
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, Literal, TypeAlias, TypeVar
 
 from . import _process
 from ._endpoint import Endpoint
+from .core.connection import HANDSHAKE_TIMEOUT
 from .core.session import Session
 from .errors import Closed, Timeout
 
@@ -45,12 +46,14 @@ class Handle(Generic[S]):
             self._check()
         return self._session.finished
 
-    def _prolonged(self, error: Timeout) -> float:
-        """Return the time for the next step of a handshake that outlasts `open_timeout`, or raise `error`."""
-        left = self._session.last_step + (self._endpoint.open_timeout or 0) - time.monotonic()
-        if left <= 0:
-            raise error
-        return left
+    def _open_timeouts(self) -> Iterator[float | None]:
+        """Yield `open_timeout`, and then the time for each step of the handshake that was under way."""
+        yield (timeout := self._endpoint.open_timeout)
+        step_time, attempt = min(timeout or 0, HANDSHAKE_TIMEOUT), self._session.attempts
+        while self._session.attempts == attempt:
+            if (left := self._session.last_step + step_time - time.monotonic()) <= 0:
+                return
+            yield left
 
     def _timeout(self, awaited: str) -> Timeout:
         failure = self._session.failure

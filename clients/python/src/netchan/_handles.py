@@ -206,7 +206,9 @@ class WorkerBase(Handle[WorkerSession]):
             yield
         except BaseException as error:
             with self._lock:
-                if self._ends_worker(error) and _is_request_to_stop(error):
+                # The signal that stops the worker may have ended a process that the job needs.
+                is_collateral = self._session.ended and not isinstance(error, Reject | Later)
+                if is_collateral or (self._ends_worker(error) and _is_request_to_stop(error)):
                     self._session.interrupted(lease)
                 else:
                     self._session.failed(lease, error)

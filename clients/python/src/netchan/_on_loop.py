@@ -29,17 +29,15 @@ class OnLoop(Handle[S]):
     async def open(self) -> Self:
         """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
         self._is_open = True
-        timeout, is_accepted = self._endpoint.open_timeout, False
         try:
-            while not is_accepted:
-                try:
-                    is_accepted = await self._wait(lambda: self._session.accepted, timeout, "the node")
-                except Timeout as error:
-                    timeout = self._prolonged(error)
+            for timeout in self._open_timeouts():
+                with suppress(Timeout):
+                    await self._wait(lambda: self._session.accepted, timeout, "the node")
+                    return self
+            raise self._timeout("the node")
         except BaseException:
             await self._abort()
             raise
-        return self
 
     async def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
         if not self._is_open:

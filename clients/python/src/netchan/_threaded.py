@@ -19,13 +19,12 @@ class Threaded(Handle[S]):
     def _attach(self, endpoint: Endpoint, session: S, renew: Callable[[], S] | None = None) -> None:
         super()._attach(endpoint, session, renew)
         self._drive()
-        timeout, is_open = endpoint.open_timeout, False
         try:
-            while not is_open:
-                try:
-                    is_open = self._wait(lambda: session.accepted, timeout, "the node")
-                except Timeout as error:
-                    timeout = self._prolonged(error)
+            for timeout in self._open_timeouts():
+                with suppress(Timeout):
+                    self._wait(lambda: session.accepted, timeout, "the node")
+                    return
+            raise self._timeout("the node")
         except BaseException:
             self._driver.stop()
             raise

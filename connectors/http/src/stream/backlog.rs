@@ -57,7 +57,14 @@ impl Read {
             if is_cut && self.reader.position != self.start {
                 // The failure's own offset to continue at would skip the records before it.
                 if !self.query.asks_again {
-                    let message = "through a proxy or over HTTP/1.0 this read cannot be answered in one response; use live=long-poll";
+                    let why = if matches!(stop, Stop::Failed(_)) {
+                        "meets a record that cannot be read"
+                    } else {
+                        "is too long"
+                    };
+                    let message = format!(
+                        "this read {why}, and cannot be broken off through a proxy or over HTTP/1.0; read it in parts with live=long-poll"
+                    );
                     return Err(Refusal::new(StatusCode::BAD_REQUEST, "unsupported", message));
                 }
                 self.reader.until = self.reader.position.offset;

@@ -77,15 +77,15 @@ async fn an_idle_connection_of_a_proxy_lasts_longer_than_the_proxy_keeps_it() {
     let site = Site::in_memory().await;
     let server = site.server().await;
     let mut sockets = Vec::new();
-    for header in ["", "x-forwarded-for: 10.0.0.7\r\n"] {
+    for (path, header) in [("v1/node", ""), ("healthz", "via: 1.1 a\r\n"), ("v1/node", "via: 1.1 a\r\n")] {
         let mut socket = TcpStream::connect(server.local_addr()).await.unwrap();
-        socket.write_all(format!("GET /healthz HTTP/1.1\r\n{header}\r\n").as_bytes()).await.unwrap();
+        socket.write_all(format!("GET /{path} HTTP/1.1\r\n{header}\r\n").as_bytes()).await.unwrap();
         socket.read_u8().await.unwrap();
         sockets.push(socket);
     }
     let start = Instant::now();
     pause();
-    for (mut socket, seconds) in sockets.into_iter().zip([59..600, 619..1200]) {
+    for (mut socket, seconds) in sockets.into_iter().zip([30..600, 30..600, 601..1200]) {
         // Without a near timer, the paused clock would jump past the closing of the socket.
         let ticking = async {
             loop {

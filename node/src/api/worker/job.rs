@@ -172,9 +172,11 @@ impl<Rt> Job<Rt> {
         self.queue.name()
     }
 
-    /// The job has failed. Does not wait.
+    /// The job has failed. Does not wait. During a stop that is not held against it: the same signal may have ended a process that it needs.
     pub(crate) fn fail(&self, reason: impl fmt::Display) {
-        self.answer(self.failure(reason));
+        // A panic drops the worker too, and may be the job's fault.
+        let is_stopped = self.queue.is_closing() && !std::thread::panicking();
+        self.answer(if is_stopped { self.returned() } else { self.failure(reason) });
     }
 
     /// Has the job handed out again after this time. Does not wait.
@@ -299,13 +301,8 @@ impl<Rt> fmt::Debug for Job<Rt> {
 
 impl<Rt> Drop for Job<Rt> {
     fn drop(&mut self) {
-        if *self.is_answered.get_mut() {
-            return;
-        }
-        // A panic drops the worker too, and may be the job's fault.
-        match self.queue.is_closing() && !std::thread::panicking() {
-            true => self.answer(self.returned()),
-            false => self.fail("the worker gave up the job without an answer"),
+        if !*self.is_answered.get_mut() {
+            self.fail("the worker gave up the job without an answer");
         }
     }
 }

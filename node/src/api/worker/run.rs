@@ -85,7 +85,8 @@ impl<Rt: Runtime> Worker<Rt> {
     ///
     /// The lease of a job is renewed however long `work` takes. Work that must not outlast it checks [`Job::lost`].
     ///
-    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun.
+    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun. One that fails
+    /// meanwhile loses no attempt.
     ///
     /// # Errors
     /// The error that has ended the worker. Otherwise [`ErrorKind::Gap`] if jobs were deleted before anybody had worked on them: it logs

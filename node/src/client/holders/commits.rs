@@ -76,7 +76,7 @@ impl HoldersCore {
                 return false;
             };
             // The answer may wait behind a window of records.
-            let heard = core.connection().map_or(*began, |connection| connection.last_received().max(*began));
+            let heard = core.connection().map_or(*began, |connection| connection.last_progress().max(*began));
             match core.take_outcome() {
                 Some(Err(error)) if error.kind() == ErrorKind::CursorMoved => {
                     head.take_if(|head| {

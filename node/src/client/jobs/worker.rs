@@ -365,6 +365,14 @@ impl WorkQueue {
         lock(&self.state).interrupted.is_some()
     }
 
+    /// The error with which the worker ends if jobs have outlasted a shutdown.
+    pub(super) fn outlasted(&self) -> Option<Error> {
+        let text = "jobs have outlasted the shutdown, and will be done again";
+        lock(&self.state)
+            .has_returned_taken
+            .then(|| Error::new(ErrorKind::JobLost, text).of(&self.name).for_good())
+    }
+
     pub(super) fn set_holder(&self, holder: Option<Holder>) {
         lock(&self.state).holder = holder;
     }

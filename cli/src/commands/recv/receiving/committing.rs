@@ -12,17 +12,17 @@ use crate::args;
 use crate::connect::timeout::REPORT_INTERVAL;
 use crate::exit::Exit;
 
-/// How long the node may be silent during a commit before a warning is printed.
-const SLOW_COMMIT: Duration = Duration::from_secs(3);
+/// The least time for which the node may be silent during a commit, however short `--wait` is.
+const MIN_WAIT: Duration = Duration::from_secs(3);
 
-/// The same for the last commit, while a user waits for the command to end.
-const SLOW_LAST_COMMIT: Duration = Duration::from_secs(2);
+/// How long it may be silent before a warning is printed. A far node needs nearly that for a round trip.
+const SLOW_COMMIT: Duration = Duration::from_secs(5);
 
 /// How long the node may be silent during a commit. `None` is the default of [`unless_silent`].
 pub(super) fn time_limit(args: &args::Recv) -> Option<Duration> {
     // A receiver of all nodes gives up on each by itself.
     let waits_for_ever = args.all || (args.wait.is_none() && !args.no_follow);
-    if waits_for_ever { Some(Duration::MAX) } else { args.wait.map(|wait| wait.max(SLOW_COMMIT)) }
+    if waits_for_ever { Some(Duration::MAX) } else { args.wait.map(|wait| wait.max(MIN_WAIT)) }
 }
 
 /// Waits for a commit, and calls `report` after a first `silence`, and then after each minute of it.
@@ -58,7 +58,7 @@ impl Receiving<'_> {
         let Some(committed) = committed else {
             self.export.give_up_cursor();
             bail!(
-                "{target}: the node is down or does not answer, and --wait is over; the next run continues at the last commit"
+                "{target}: the node is down or does not answer; the next run continues at the last commit, and --wait gives it more time"
             );
         };
         if was_reported {
@@ -84,7 +84,7 @@ impl Receiving<'_> {
     pub(in crate::commands::recv) async fn finish(&mut self) -> Result<()> {
         let commit = self.export.finish()?;
         let limit = self.commit_limit.filter(|limit| (PEER_TIMEOUT..Duration::MAX).contains(limit));
-        let commit = reporting(commit, SLOW_LAST_COMMIT, || {
+        let commit = reporting(commit, SLOW_COMMIT, || {
             let text = "the node does not answer: trying to commit the cursor for a while before exiting";
             self.status.tell(format_args!("{}: {text}", self.target));
         });

@@ -59,6 +59,7 @@ class Session(ABC):
     def __init__(self) -> None:
         self.wake: Callable[[], None] = lambda: None
         self.accepted = False  # by the node, on any connection
+        self.attempts = 0
         self.last_step = -math.inf  # of the handshake that is under way
         self.finished = False
         self.error: Exception | None = None  # the end of the session
@@ -85,6 +86,7 @@ class Session(ABC):
 
     def connected(self, connection: Connection) -> None:
         self._connection, self.failure, self.last_step = connection, None, connection.now
+        self.attempts += 1
 
     def disconnected(self, reason: Exception) -> float:
         """Forget the connection, and return the delay before the next one."""

@@ -10,7 +10,7 @@ use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED};
 use netchan_proto::wire::{End, GapReason, Opened, Roles, StreamId, Work};
 use netchan_proto::{Instant, Offset};
 
-use super::{Answer, State, WorkQueue, replies, wake};
+use super::{Answer, WorkQueue, replies, wake};
 use crate::client::jobs::Role;
 use crate::error::{Error, ErrorKind};
 use crate::event::Source;
@@ -210,17 +210,12 @@ impl Role for WorkerRole {
     }
 
     fn finish(&mut self, why: Option<Error>) {
-        let unfinished = match *lock(&self.queue.state) {
-            State { has_lost_answers: true, .. } => Some(
-                "the connection was lost before the last answers had taken effect: their jobs may be done again",
-            ),
-            State { has_returned_taken: true, .. } => {
-                Some("jobs have outlasted the shutdown, and will be done again")
-            }
-            _ => None,
-        };
-        let why =
-            why.or_else(|| Some(Error::new(ErrorKind::JobLost, unfinished?).of(&self.queue.name).for_good()));
+        let has_lost_answers = lock(&self.queue.state).has_lost_answers;
+        let why = why.or_else(|| {
+            let text = "the connection was lost before the last answers had taken effect: their jobs may be done again";
+            has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).of(&self.queue.name).for_good())
+        });
+        let why = why.or_else(|| self.queue.outlasted());
         let lost = why.clone().unwrap_or_else(|| Error::new(ErrorKind::Closed, "the worker has ended"));
         self.lost(&lost, false);
         let mut state = lock(&self.queue.state);
