@@ -10,7 +10,7 @@ use std::{fs, thread};
 
 use netchan::{Error, Node, Start, TlsMode};
 
-use crate::program::{Process, Random, TestDir};
+use crate::program::{Process, Random, TIMEOUT, TestDir};
 
 const TOKEN: &str = "a-token-that-is-long-enough-for-any-port";
 /// So many records take 24 seconds at 20 kbit/s, which is longer than any default deadline.
@@ -190,7 +190,8 @@ fn all_succeed(line: Line) {
     let library = thread::spawn(move || {
         let dir = device();
         let (_hub, address) = hub_behind(&dir, line);
-        tokio::runtime::Runtime::new().unwrap().block_on(use_handles(&dir, &address)).unwrap();
+        let used = async { tokio::time::timeout(TIMEOUT, use_handles(&dir, &address)).await };
+        tokio::runtime::Runtime::new().unwrap().block_on(used).expect("the handles hang").unwrap();
     });
     for_all_cases(|(command, test, _)| {
         let dir = device();
@@ -237,7 +238,7 @@ async fn use_handles(dir: &TestDir, hub: &str) -> Result<(), Error> {
     };
     let pushing = async {
         node.sender("small/a").open().await?.append(["a"]).await?;
-        assert_eq!(node.push("small/*", at("hosts/")).run().await?, 1);
+        assert_eq!(node.push("small/*", at("hosts/")).follow(false).run().await?, 1);
         Ok(())
     };
     tokio::try_join!(sending, receiving, matching, working, calling, pushing)?;

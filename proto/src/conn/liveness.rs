@@ -25,7 +25,8 @@ pub(super) struct Liveness {
     /// The time since which parts of frames have arrived while this side has sent nothing, and its number of frames by then.
     silent_since: Option<(Instant, u64)>,
     last_progress: Instant,
-    pub(super) first_input: Option<Instant>,
+    /// The time of the first bytes within TLS.
+    pub(super) secured: Option<Instant>,
 }
 
 impl Connection {
@@ -71,7 +72,6 @@ impl Connection {
 
     pub(super) fn note_input(&mut self, now: Instant) {
         (self.last_received, self.busy) = (now, true);
-        self.liveness.first_input.get_or_insert(now);
         (self.pinged, self.liveness.expects_since) = (None, None);
     }
 

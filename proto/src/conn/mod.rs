@@ -309,6 +309,9 @@ impl Connection {
             self.traffic.bytes_in += count as u64;
             self.note_input(now);
             self.note_progress(count, now);
+            if self.liveness.secured.is_none() && self.transport.binding().is_some() {
+                self.liveness.secured = Some(now);
+            }
             if self.input.is_within_frame() {
                 self.show_life(now);
             }
@@ -396,9 +399,9 @@ impl Connection {
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
             (Phase::Ready, None) => Some((self.next_ping(), Deadline::Ping)),
             // A stranger must not keep a connection open by sending slowly. A dialler has chosen its peer.
-            // The time counts from the first byte, since a relay near the listener may connect long before that arrives.
+            // TLS has had a time of its own: with it, both would take three round trips behind a relay that connects at once.
             _ if self.config.side == Side::Listener => Some((
-                self.liveness.first_input.unwrap_or(self.started).plus(HANDSHAKE_TIMEOUT),
+                self.liveness.secured.unwrap_or(self.started).plus(HANDSHAKE_TIMEOUT),
                 Deadline::Handshake,
             )),
             _ => Some((self.last_received.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),

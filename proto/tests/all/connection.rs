@@ -700,11 +700,14 @@ fn heartbeats_are_no_progress() {
 
 /// NC-HSK-005
 #[test]
-fn a_slow_handshake_has_its_time_from_the_first_byte_at_a_listener_and_from_the_last_at_a_dialler() {
+fn a_slow_handshake_has_its_time_from_the_end_of_tls_at_a_listener_and_from_the_last_byte_at_a_dialler() {
     let at = |seconds| Instant(0).plus(Duration::from_secs(seconds));
-    for (side, end) in [(Side::Listener, 12), (Side::Dialler, 16)] {
+    for (side, end) in [(Side::Listener, 16), (Side::Dialler, 18)] {
         let mut connection = connection(side);
-        [2, 6].into_iter().for_each(|seconds| connection.received_part(at(seconds)));
+        connection.received_part(at(2));
+        connection.set_transport(netchan_proto::conn::Transport::Tls(Default::default()));
+        feed(&mut connection, &PREFACE[..1], at(6)).unwrap();
+        feed(&mut connection, &PREFACE[1..], at(8)).unwrap();
         assert_eq!(connection.deadline(), Some((at(end), Deadline::Handshake)));
     }
 }

@@ -78,8 +78,6 @@ class OnLoop(Handle[S]):
             return await self.close()
         try:
             with suppress(Error):  # the driver logs the loss
-                await self._wait(
-                    lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements"
-                )
+                await self._wait(lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements")
         finally:
             await self._abort()

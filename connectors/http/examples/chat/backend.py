@@ -8,7 +8,6 @@ import argparse
 import hashlib
 import json
 import re
-import re
 import secrets
 import threading
 import time
