@@ -193,6 +193,7 @@ fn all_succeed(line: Line) {
         let used = async { tokio::time::timeout(TIMEOUT, use_handles(&dir, &address)).await };
         tokio::runtime::Runtime::new().unwrap().block_on(used).expect("the handles hang").unwrap();
     });
+    let bridge = thread::spawn(move || bridge_succeeds(line));
     for_all_cases(|(command, test, _)| {
         let dir = device();
         let (_hub, address) = hub_behind(&dir, line);
@@ -203,6 +204,17 @@ fn all_succeed(line: Line) {
         }
     });
     library.join().unwrap();
+    bridge.join().unwrap();
+}
+
+/// The NATS server is behind such a link too.
+fn bridge_succeeds(line: Line) {
+    let Some(nats) = netchan_suite::NatsServer::start() else { return };
+    let (dir, nats_address) = (device(), link(nats.url().replace("nats://", ""), line));
+    let (_hub, address) = hub_behind(&dir, line);
+    let (code, said) = run(&dir, &address, &format!("bridge $HUB/open nats://{nats_address}/a --no-follow"));
+    assert_eq!(code, Some(0), "{said}");
+    start(&dir, "", "hub cursor ls | grep -w 60").wait().success();
 }
 
 /// They share the link, so each waits behind the records of the others.
