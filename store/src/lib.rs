@@ -40,8 +40,6 @@
 
 pub mod bucket;
 pub mod disk;
-#[doc(hidden)]
-pub mod files;
 mod offline;
 mod quarantine;
 

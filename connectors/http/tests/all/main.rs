@@ -15,6 +15,5 @@ mod notes;
 mod reading;
 mod server;
 mod signed;
-mod slow_clients;
 mod text;
 mod writing;

@@ -85,15 +85,14 @@ impl<Rt: Runtime> Worker<Rt> {
     ///
     /// The lease of a job is renewed however long `work` takes. Work that must not outlast it checks [`Job::lost`].
     ///
-    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun. One that fails
-    /// meanwhile loses no attempt.
+    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun.
     ///
     /// # Errors
     /// The error that has ended the worker. Otherwise [`ErrorKind::Gap`] if jobs were deleted before anybody had worked on them: it logs
     /// each gap at once, does the other jobs, and returns the first gap at its end.
     ///
     /// # Cancel safety
-    /// Dropped, it takes no more jobs, and those that are worked on go back without losing an attempt.
+    /// Dropped, it takes no more jobs, and those that are worked on have failed.
     pub fn run<F, W, R, E>(self, at_once: usize, work: F) -> Rt::Output<Result<(), Error>>
     where
         F: Fn(Arc<Job<Rt>>) -> W + Send + Sync + 'static,
@@ -122,12 +121,10 @@ impl<Rt: Runtime> Worker<Rt> {
     ) -> Rt::Output<Result<(), Error>> {
         Rt::try_run(async move {
             let errors = Arc::new(Errors::default());
-            let mut tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
+            let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
                 .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&errors)))))
                 .collect();
-            // It is dropped before the tasks, so that their jobs find the worker stopping.
-            let _stops = StopOnDrop(self.intake());
-            for task in &mut tasks {
+            for task in tasks {
                 task.await;
             }
             self.intake.begin_close();
@@ -137,14 +134,6 @@ impl<Rt: Runtime> Worker<Rt> {
             errors.failure.get().cloned().map_or(ended, Err)?;
             errors.gap.get().cloned().map_or(Ok(()), Err)
         })
-    }
-}
-
-struct StopOnDrop(Arc<Intake>);
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        self.0.begin_close();
     }
 }
 
