@@ -92,7 +92,7 @@ compile_error!(
 );
 
 #[doc(hidden)]
-pub use netchan_node::api::{gateway, lane};
+pub use netchan_node::api::{files, gateway, lane};
 #[cfg(feature = "smol")]
 pub use netchan_smol as smol;
 #[cfg(feature = "blocking")]

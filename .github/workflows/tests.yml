@@ -32,7 +32,15 @@ jobs:
       # Many of them look into /proc, or use namespaces.
       - name: The slow tests
         if: runner.os == 'Linux'
-        run: .ci/slow
+        env:
+          NETCHAN_TOOLS: required # or a test would say that it was not run, and pass
+        run: |
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+          sudo apt-get update -qq
+          sudo apt-get install -y -qq tmux jq sqlite3 tcpdump strace bindfs
+          PATH=$PATH:$CONDA/bin .ci/install minio
+          .ci/install nats-server
+          .ci/slow
       - name: The store and the scenarios
         if: runner.os != 'Linux'
         run: |

@@ -30,6 +30,13 @@ pub use netchan_node::api::sender::{Append, Call};
 pub use netchan_node::{Sender, Sent};
 pub use sockets::ByteStream;
 
+/// The limit on waiting for a peer, for the connectors and the program. See [`netchan_node::driver::unless_silent`].
+#[doc(hidden)]
+pub async fn unless_silent<T>(wait: Option<std::time::Duration>, work: impl Future<Output = T>) -> Option<T> {
+    use netchan_node::driver::Runtime;
+    netchan_node::driver::unless_silent(Tokio::new().timer(), wait, work).await
+}
+
 /// Serves, sends to and receives from channels.
 ///
 /// The [generic type](netchan_node::api::Node) has the full description and an example.

@@ -16,10 +16,8 @@
 //! Modules import only from rows above their own.
 #![deny(unsafe_code)]
 
-use std::ffi::OsString;
-use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{self, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Result;
 
@@ -38,6 +36,7 @@ mod connect;
 mod exit;
 mod hex;
 mod http;
+mod init;
 mod input;
 mod limits;
 mod output;
@@ -62,10 +61,17 @@ fn main() -> ExitCode {
         Err(error) => hints::with_kcat_tip(error, &words).exit(),
     };
     let cli = &settled.cli;
+    if init::is_process_one() && runs_commands(&cli.command) {
+        return init::run(&words).unwrap_or_else(|error| {
+            status::fail(format_args!("{error:#}"));
+            Exit::Error.into()
+        });
+    }
     if matches!(cli.command, Command::Load(_)) {
         allocator::keep_free_memory();
     }
     status::color(cli.color);
+    settings::node::install(&cli.command);
     settings::defaults::install(&settled.config.by_pattern);
     settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
@@ -91,7 +97,8 @@ fn main() -> ExitCode {
     });
     status::finish();
     let exit = exit.map_err(|error| match error.is::<StartAgain>() {
-        true => anyhow::Error::new(start_again(&words)).context(StartAgain),
+        true => anyhow::Error::new(init::own_command(&words).map_or_else(|error| error, |mut it| it.exec()))
+            .context(StartAgain),
         false => error,
     });
     let exit = exit.unwrap_or_else(|error| {
@@ -106,12 +113,9 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Replaces this process by a new run of the command line `words`. Returns why that failed.
-fn start_again(words: &[OsString]) -> io::Error {
-    // After an upgrade, only the name leads to a file.
-    let program = std::env::current_exe().ok().filter(|path| path.exists()).map(OsString::from);
-    let Some((name, arguments)) = words.split_first() else { return io::ErrorKind::NotFound.into() };
-    process::Command::new(program.as_ref().unwrap_or(name)).arg0(name).args(arguments).exec()
+/// Returns true if it runs commands of the user again and again, which may leave processes behind.
+fn runs_commands(command: &Command) -> bool {
+    matches!(command, Command::Work(_)) || matches!(command, Command::Recv(recv) if recv.exec.is_some())
 }
 
 fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {

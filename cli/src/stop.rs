@@ -8,13 +8,17 @@ use anyhow::Result;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::exit::Exit;
 
 /// How long a clean stop may take, for instance while the output blocks.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// A signal that follows the first one so soon is the same request: `timeout` sends it to the process, and then to its group.
-const ECHO_TIME: Duration = Duration::from_millis(20);
+/// Signals that follow one so soon are the same request: a launcher such as `npm start` or `timeout` passes on a signal that the whole group
+/// has got. A shorter time would miss that on a busy machine, and a longer one would swallow a second Ctrl-C.
+const ECHO_TIME: Duration = Duration::from_millis(200);
+/// How much later than its commands this program may hear of a signal that was sent to all of them.
+pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 
 /// Knows whether the program was asked to stop.
 #[derive(Clone, Debug)]
@@ -26,16 +30,14 @@ impl Stop {
     /// # Errors
     /// The handlers cannot be installed.
     pub(crate) fn listen() -> Result<Stop> {
-        let mut signals = Signals::new()?;
-        let (sender, receiver) = watch::channel(None);
+        let (stop, mut again) = Stop::listen_twice()?;
+        let mut asked = stop.clone();
         tokio::spawn(async move {
-            let exit = signals.next().await;
-            sender.send_replace(Some(exit));
-            let _ = tokio::time::timeout(ECHO_TIME, signals.next()).await;
-            let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next()).await;
+            let exit = asked.wait().await;
+            let _ = timeout(STOP_TIMEOUT, again.wait()).await;
             std::process::exit(exit as i32);
         });
-        Ok(Stop(receiver))
+        Ok(stop)
     }
 
     /// The same for a stop that may take long: it has no time limit, and the second signal asks for another, quick stop. The
@@ -47,8 +49,10 @@ impl Stop {
         let mut signals = Signals::new()?;
         let ((first, stop), (second, stop_now)) = (watch::channel(None), watch::channel(None));
         tokio::spawn(async move {
-            first.send_replace(Some(signals.next().await));
-            second.send_replace(Some(signals.next().await));
+            for request in [&first, &second] {
+                request.send_replace(Some(signals.next().await));
+                let _ = timeout(ECHO_TIME, signals.ignore()).await;
+            }
             std::process::exit(signals.next().await as i32);
         });
         Ok((Stop(stop), Stop(stop_now)))
@@ -57,6 +61,11 @@ impl Stop {
     /// The exit code, if a stop was asked for.
     pub(crate) fn asked(&self) -> Option<Exit> {
         *self.0.borrow()
+    }
+
+    /// The same, after a command has ended by a signal that this program may be about to get too.
+    pub(crate) async fn asked_soon(&self) -> Option<Exit> {
+        timeout(SIGNAL_DELAY, self.clone().wait()).await.ok()
     }
 
     /// Ready with the exit code when a stop is asked for. Cancel safe.
@@ -98,6 +107,12 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => Exit::Interrupted,
             _ = self.terminate.recv() => Exit::Terminated,
+        }
+    }
+
+    async fn ignore(&mut self) {
+        loop {
+            self.next().await;
         }
     }
 }

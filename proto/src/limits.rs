@@ -134,7 +134,7 @@ pub const MAX_FULL_BUFFERS: usize = 4;
 /// that does not follow data.
 pub const MAX_CONTROL_RATE: u32 = 500;
 
-/// Time from a connection's first byte to the end of its handshake.
+/// Time that a listener allows for TLS and then for the whole handshake, and a dialler for each step of it.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without traffic after which a connection frees the buffers that it no longer needs.
 pub const IDLE_TIME: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -189,8 +189,9 @@ impl HttpService for Http {
 fn roots(ca_bundle: Option<&str>) -> Result<RootCertStore, OpenError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match ca_bundle {
-        Some(path) => CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect)
+        Some(path) => netchan_store::files::read_settings(path)
+            .map_err(pem::Error::Io)
+            .and_then(|text| CertificateDer::pem_slice_iter(&text).collect())
             .map_err(|error| OpenError::settings(format!("cannot read AWS_CA_BUNDLE {path}: {error}")))?,
         // An http:// endpoint works without any.
         None => rustls_native_certs::load_native_certs().certs,

@@ -40,6 +40,8 @@
 
 pub mod bucket;
 pub mod disk;
+#[doc(hidden)]
+pub mod files;
 mod offline;
 mod quarantine;
 

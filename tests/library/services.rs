@@ -229,3 +229,45 @@ async fn the_reason_of_a_panic_has_its_message() {
         assert_eq!(dead.recv().await.unwrap().unwrap().headers().get("reason"), Some(reason.as_bytes()));
     }
 }
+
+/// A node without channels, whose worker reaches the jobs of `hub`.
+async fn remote_worker(hub: &Node, by_key: bool) -> (Node, netchan::Worker) {
+    let (node, (near, far)) = (Node::builder().start().await.unwrap(), duplex(4096));
+    tokio::spawn(hub.serve_stream(far, Side::Listener));
+    let worker = node.worker("jobs").attempts(1).over(near, Side::Dialler);
+    (node, if by_key { worker.by_key() } else { worker }.open().await.unwrap())
+}
+
+// NC-WRK-092
+#[tokio::test(start_paused = true)]
+async fn a_job_that_a_stop_interrupts_loses_no_attempt() {
+    for by_key in [false, true] {
+        let hub = node_with(1).await;
+        for stop in ["the job outlasts it", "the job gives up", "the job fails", "the run is dropped"] {
+            let (node, worker) = remote_worker(&hub, by_key).await;
+            let (began, mut attempts) = tokio::sync::mpsc::unbounded_channel();
+            let running = tokio::spawn(worker.run(1, move |job| {
+                began.send(job.attempt()).unwrap();
+                async move {
+                    match stop {
+                        "the job gives up" => Err(job.lost().await.to_string()),
+                        "the job fails" => take(SECOND).await.and(Err("its child was killed".into())),
+                        _ => take(3600 * SECOND).await,
+                    }
+                }
+            }));
+            assert_eq!(attempts.recv().await, Some(1), "before {stop}");
+            if stop == "the run is dropped" {
+                running.abort();
+            }
+            node.shutdown(10 * SECOND).await.unwrap();
+        }
+        let (_node, worker) = remote_worker(&hub, by_key).await;
+        let job = worker.next().await.unwrap().unwrap();
+        assert_eq!(job.attempt(), 1);
+        drop(job);
+        worker.drain().await.unwrap();
+        sleep(SECOND).await;
+        assert_eq!(done_and_dead(&hub).await, (0, 1), "without a stop, a dropped job has failed");
+    }
+}

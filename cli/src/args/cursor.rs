@@ -41,6 +41,12 @@ pub(crate) enum What {
     Rm(CursorRm),
 }
 
+impl Cursor {
+    pub(crate) fn only_reads(&self) -> bool {
+        matches!(self.what, What::Ls(_) | What::Show(_))
+    }
+}
+
 impl What {
     /// The channel or the node that the command names.
     pub(crate) fn target(&mut self) -> &mut String {

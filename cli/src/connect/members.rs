@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{Error, ErrorKind, MemberInfo, Node, Remote, parse_names};
+use netchan::{Error, ErrorKind, MemberInfo, Node, Remote, parse_names, unless_silent};
 use netchan_http::members::ANSWER_PAUSE;
 pub(crate) use netchan_http::members::{ANSWER_TIME, json, state};
 use netchan_proto::{ChannelName, CursorName};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::args::Cluster;
 use crate::terminal::events::warn_of_holders;
 use crate::terminal::status::Status;
 
-/// How long the cluster gets to show that it was not the cause of a failed search.
-const LIST_TIME: Duration = Duration::from_secs(2);
 /// How long nodes of the local network may take to be found.
 const LAN_TIME: Duration = Duration::from_secs(3);
 
@@ -63,10 +61,10 @@ pub(crate) async fn locate(
         Err(error) if error.kind() == ErrorKind::NoChannel => {
             Ok(members.await.map_or_else(Found::NoCluster, |_| Found::Here))
         }
-        Err(error) => match timeout(LIST_TIME, members).await {
-            Ok(Ok(_)) => Err(error),
-            Ok(Err(why)) => Ok(Found::NoCluster(why)),
-            Err(_) => Ok(Found::NoCluster(error.into())),
+        Err(error) => match unless_silent(None, members).await {
+            Some(Ok(_)) => Err(error),
+            Some(Err(why)) => Ok(Found::NoCluster(why)),
+            None => Ok(Found::NoCluster(error.into())),
         },
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use netchan::{Error, ErrorKind, Event};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::connect::holder;
 use crate::terminal::events::reason;
@@ -332,15 +332,18 @@ impl ConnectTimeout {
     }
 }
 
-/// Ready with an error when `wait` has passed without an answer, not even an error. Never for `None` and 0.
-pub(crate) async fn no_answer(target: &str, wait: Option<Duration>) -> anyhow::Error {
-    match wait.filter(|wait| !wait.is_zero()) {
-        Some(wait) => {
-            sleep(wait).await;
-            anyhow::anyhow!("{target}: no answer; waited {} for it", age(wait))
-        }
-        None => std::future::pending().await,
-    }
+/// Runs `work`, for any length of time if `wait` is `None` or 0.
+///
+/// # Errors
+/// The node has been silent for the time of `wait`.
+pub(crate) async fn answered<T>(
+    target: &str,
+    wait: Option<Duration>,
+    work: impl Future<Output = T>,
+) -> anyhow::Result<T> {
+    let wait = wait.filter(|wait| !wait.is_zero()).unwrap_or(Duration::MAX);
+    let done = netchan::unless_silent(Some(wait), work).await;
+    done.ok_or_else(|| anyhow::anyhow!("{target}: no answer; waited {} for it", age(wait)))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use netchan_pipeline::Error::OutputClosed;
 use netchan_proto::{ChannelName, Position, Record, Timestamp};
 use rustix::event::Timespec;
 use tokio::process::Command;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use crate::args::OnFailure;
 use crate::exit::Exit;
@@ -39,9 +39,6 @@ const SLOW_AT_STOP: Duration = Duration::from_secs(3);
 
 /// Looks at the output without blocking.
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
-
-/// Ctrl-C goes to the command too, and may end it this much before our own signal arrives.
-const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Runs a command for each batch.
 #[derive(Debug)]
@@ -115,7 +112,7 @@ impl Exec {
             return Err(OutputClosed.into());
         }
         let stopped = match ended.is_by_signal() {
-            true => timeout(SIGNAL_DELAY, stop.wait()).await.ok(),
+            true => stop.asked_soon().await,
             false => stop.asked(),
         };
         if let Some(exit) = stopped {
@@ -237,7 +234,7 @@ impl CommandExit {
     }
 
     /// Whether SIGINT or SIGTERM ended the command, or its shell says so.
-    fn is_by_signal(self) -> bool {
+    pub(crate) fn is_by_signal(self) -> bool {
         matches!((self.0.signal(), self.0.code()), (Some(2 | 15), _) | (_, Some(130 | 143)))
     }
 }

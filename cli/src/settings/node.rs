@@ -2,16 +2,37 @@
 
 use std::net::UdpSocket;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
-use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target};
+use netchan::{
+    BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target, parse_names,
+};
 use netchan_proto::limits::MAX_MEMBER_NAME;
 
-use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
+use crate::args::{Cluster, Command, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
 use crate::settings::defaults;
 use crate::settings::tokens::{self, Role};
+
+static ONLY_READS: AtomicBool = AtomicBool::new(false);
+
+/// Tells all nodes of this run whether its command leaves the data directory as it is. One that follows a channel does not: senders
+/// must reach it, or it would wait for ever.
+pub(crate) fn install(command: &Command) {
+    let only_reads = match command {
+        Command::Ls(_) | Command::Info(_) | Command::Members(_) | Command::Find(_) => true,
+        Command::Cursor(cursor) => cursor.only_reads(),
+        Command::Recv(recv) => recv.no_follow && recv.cursor.is_none() && recv.wait.is_none(),
+        Command::Copy(copy) => {
+            let is_sent_away = parse_names(&copy.to).is_ok_and(|(remote, _)| remote.is_some());
+            is_sent_away && !copy.follow && copy.cursor.is_none() && copy.wait.is_none()
+        }
+        _ => false,
+    };
+    ONLY_READS.store(only_reads, Ordering::Relaxed);
+}
 
 impl Home {
     /// The directory of this machine's channels.
@@ -69,7 +90,8 @@ impl Home {
         Ok(defaults::apply_to(self.builder(Role::Node, grants)?)
             .data_dir(self.data_dir()?)
             .store(self.store_options())
-            .shared(shared))
+            .shared(shared)
+            .only_reads(ONLY_READS.load(Ordering::Relaxed)))
     }
 
     /// A node for channels of this machine, or of the cluster. See [`here`](Self::here).

@@ -136,6 +136,16 @@ fn a_frozen_owner_is_replaced_and_follows() {
 }
 
 #[test]
+fn a_serve_without_the_bucket_ends_when_the_safe_node_that_it_waits_for_does() {
+    let dir = TestDir::new();
+    let (node, _) = serve(&dir, SAFE, "serving");
+    let mut waiting = dir.spawn("serve");
+    waiting.wait_for_line("takes over");
+    stop(node).success();
+    assert!(waiting.wait().code(1).stderr.contains(&url(&dir)));
+}
+
+#[test]
 fn without_the_safe_node_new_commands_fail_and_running_ones_wait() {
     let dir = TestDir::new();
     let (node, _) = serve(&dir, SAFE, "serving");

@@ -28,7 +28,7 @@ fn run_shell(dir: &TestDir, mut command: Command, script: &str) -> Output {
 }
 
 /// Runs a shell script that may mount file systems. `None` if the system does not allow that, which the script says by exit code 77.
-fn with_mounts(dir: &TestDir, script: &str) -> Option<Output> {
+pub(crate) fn with_mounts(dir: &TestDir, script: &str) -> Option<Output> {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "sh"]);
     let allowed = Command::new("unshare").args(["--map-root-user", "--mount", "true"]).status();

@@ -207,3 +207,71 @@ fn a_bucket_keeps_the_type_expiry_and_producers_and_a_copy_does_not() {
     assert!(restored.contains("text/csv") && restored.contains("stream-ttl: 9999"), "{restored}");
     assert!(copy.contains("octet-stream") && !copy.contains("stream-ttl"), "{copy}");
 }
+
+/// A socket filter drops all packets for the reader, as if its phone had left the network.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_event_stream_of_a_vanished_client_ends() {
+    if is_missing("curl") || is_missing("python3") {
+        return;
+    }
+    let dir = TestDir::new();
+    let (_node, url) = start(&dir, SERVE);
+    assert_eq!(status(&dir, &format!("-X PUT --json 1 {url}")), "201");
+    let client = r#"
+import ctypes, socket, struct, sys, time
+reader = socket.create_connection(sys.argv[1].split(":"))
+reader.sendall(b"GET /v1/stream/a?live=sse&offset=now HTTP/1.1\r\nHost: localhost\r\n\r\n")
+reader.recv(9999)
+drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+reader.setsockopt(socket.SOL_SOCKET, 26, struct.pack("HP", 1, ctypes.addressof(drop_all)))
+print("vanished", file=sys.stderr, flush=True)
+time.sleep(3600)"#;
+    fs::write(dir.path("client.py"), client).unwrap();
+    let address = url.split('/').nth(2).unwrap();
+    let mut client = dir.spawn_command(dir.shell(&format!("exec python3 client.py {address}")));
+    client.wait_for_line("vanished");
+    for count in [1, 0] {
+        wait_until("the count of live reads", || {
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            let metrics = stdout(&dir, &format!("{CURL} {address}/metrics"));
+            metrics.contains(&format!("http_live_reads {count}\n")).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_filter_of_recv_finds_each_of_the_json_lines_in_an_upload() {
+    if is_missing("curl") {
+        return;
+    }
+    let dir = TestDir::new();
+    let (_node, url) = start(&dir, SERVE);
+    let upload = format!("-X PUT -H 'Content-Type: application/x-ndjson' --data-binary @lines {url}");
+    fs::write(dir.path("lines"), "{\"level\":\"info\"}\n{\"level\":\"error\"}\n").unwrap();
+    assert_eq!(status(&dir, &upload), "201");
+    for (level, is_found) in [("info", true), ("error", true), ("debug", false)] {
+        let found = dir.run(&format!("recv a --from earliest --no-follow --filter json.level=='{level}'"));
+        assert_eq!(!found.success().stdout.is_empty(), is_found, "{level}");
+    }
+}
+
+#[test]
+fn an_endless_file_is_refused_as_configuration_key_or_certificate() {
+    let dir = TestDir::new();
+    new_certificate(&dir);
+    for options in [
+        "--config /dev/zero",
+        "--tls-ca /dev/zero",
+        "--tls-cert node.pem --tls-key /dev/zero",
+        "--http 127.0.0.1:0 --http-cert /dev/zero --http-key node.key",
+        "--http 127.0.0.1:0 --http-cert node.pem --http-key /dev/zero",
+    ] {
+        let output = dir.run(&format!("serve --listen 127.0.0.1:0 {options}"));
+        assert!(
+            !output.status.success() && output.stderr.contains("larger than 1 MiB"),
+            "{options}: {}",
+            output.stderr
+        );
+    }
+}

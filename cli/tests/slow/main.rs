@@ -62,7 +62,10 @@ mod resumed_receivers;
 mod retire;
 mod round_trip;
 mod sent_before;
+#[cfg(target_os = "linux")]
+mod shared_folders;
 mod sigkill;
+mod slow_links;
 mod system_calls;
 mod takeover;
 mod tls;

@@ -523,13 +523,16 @@ fn rotated_files_that_are_added_later_are_named_by_their_log() {
 }
 
 #[test]
-fn an_export_that_is_replaced_by_longer_ones_in_quick_succession_is_sent_once() {
+fn an_export_that_is_replaced_by_longer_ones_again_and_again_is_sent_once() {
     let dir = TestDir::new();
     run(&dir, "seq 2 >a.csv");
     let sender = follow(&dir, "a.csv");
     wait_for(&dir, "1 2");
-    run(&dir, "for n in 3 4 5; do seq $n >new; mv new a.csv; sleep 0.3; done");
-    wait_for(&dir, "1 2 3 4 5");
+    // Each version must be seen: a file that was made after the one before had gone may be another log (docs/files.md).
+    for all in ["1 2 3", "1 2 3 4", "1 2 3 4 5"] {
+        run(&dir, &format!("printf '%s\\n' {all} >new; mv new a.csv"));
+        wait_for(&dir, all);
+    }
     sender.kill();
     assert!(after_losses(&dir, "x").is_empty());
 }

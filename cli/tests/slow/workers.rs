@@ -1,6 +1,8 @@
 //! `netchan work` and `call`: several processes share the records of a channel, also when some of them are killed.
 
 #[cfg(target_os = "linux")]
+mod deploys;
+#[cfg(target_os = "linux")]
 mod lost_jobs;
 mod one_name;
 mod queues;
@@ -232,17 +234,18 @@ fn a_stopped_worker_finishes_what_it_has_and_a_second_signal_kills_the_command()
         worker.wait().success();
         assert_eq!(payloads(&dir, &format!("{jobs}.results")), ["1".to_owned()].into());
 
-        let script = "read job; touch again.$NETCHAN_CHANNEL; sleep 2; touch late.$NETCHAN_CHANNEL";
+        let script = "read job; touch again.$NETCHAN_CHANNEL; sleep 4; touch late.$NETCHAN_CHANNEL";
         let mut worker = work(&dir, &format!("{jobs} -v"), script);
         wait_until("the second command", || exists(&dir, &format!("again.{jobs}")));
         worker.signal(signal);
         worker.wait_for_line("finishing 1 job");
+        std::thread::sleep(std::time::Duration::from_millis(500)); // or it would be the same request
         worker.signal(signal);
         worker.wait().code(code);
         let group = &info(&dir, &jobs)["groups"][0];
         assert_eq!((&group["workers"], &group["open"], &group["waiting"]), (&0.into(), &0.into(), &2.into()));
     }
-    std::thread::sleep(std::time::Duration::from_secs(2)); // the commands would have written by now
+    std::thread::sleep(std::time::Duration::from_secs(4)); // the commands would have written by now
     assert!(exists(&dir, "late.jobs-TERM").or(exists(&dir, "late.jobs-INT")).is_none());
 }
 

@@ -120,7 +120,10 @@ def test_a_node_without_options_gives_way(tmp_path):
         sender.append(["1"], if_next=1)
 
 
-@pytest.mark.parametrize("patch", ["pass", "from gevent import monkey; monkey.patch_all(ssl=False)"])
+# gevent can deadlock in its own imports if two threads create their first hubs at once.
+@pytest.mark.parametrize(
+    "patch", ["pass", "from gevent import get_hub, monkey; monkey.patch_all(ssl=False); get_hub()"]
+)
 def test_the_child_is_replaced_beside_forks_and_after_patches(tmp_path, patch):
     program = f"""
 import os, posix, time, netchan

@@ -1,3 +1,6 @@
+import asyncio
+import signal
+import sys
 import threading
 import time
 
@@ -153,3 +156,39 @@ def test_run_does_the_other_jobs_and_then_reports_deleted_ones(api, node, target
     with pytest.raises(netchan.Gap, match="jobs 0 to 88"):
         api.Worker(target).run(lambda job: job.payload)
     assert payloads(read(f"{target}.results")) == numbers(89, 100)
+
+
+def test_a_job_that_a_stop_interrupts_loses_no_attempt_and_one_that_exits_does(target):
+    attempts = []
+
+    def run(interrupt, expected):
+        def handle(job):
+            attempts.append(job.attempt)
+            interrupt()
+
+        with pytest.raises(expected):
+            netchan.Worker(target, attempts=1).run(handle)
+
+    async def cancel():
+        async def handle(job):
+            attempts.append(job.attempt)
+            running.cancel()
+            await asyncio.sleep(3600)
+
+        running = asyncio.create_task(netchan.aio.Worker(target, attempts=1).run(handle))
+        await asyncio.wait([running])
+
+    fill(target, ["job"])
+    before = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(0))
+    try:
+        run(lambda: signal.raise_signal(signal.SIGUSR1), SystemExit)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    run(lambda: signal.default_int_handler(signal.SIGINT, None), KeyboardInterrupt)
+    asyncio.run(cancel())
+    worker = netchan.Worker(target, attempts=1)
+    worker.run(lambda job: (attempts.append(job.attempt), worker.stop(), 1 / 0))
+    run(lambda: sys.exit(1), SystemExit)
+    assert attempts == [1, 1, 1, 1, 1]
+    with netchan.Receiver(f"{target}.dead", start="earliest") as dead:
+        assert dead.recv().payload == b"job"

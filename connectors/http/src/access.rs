@@ -34,6 +34,11 @@ pub(crate) fn header(request: &Parts, name: impl AsHeaderName) -> Option<&str> {
     Some(request.headers.get(name)?.to_str().unwrap_or("\u{fffd}"))
 }
 
+/// Returns true if a request says that it has come through a proxy. Any client can say so.
+pub(crate) fn is_proxied(headers: &hyper::HeaderMap) -> bool {
+    ["x-forwarded-for", "forwarded", "via"].into_iter().any(|name| headers.contains_key(name))
+}
+
 /// The host and port to which the client believes to be connected.
 pub(crate) fn host(request: &Parts) -> Option<&str> {
     header(request, header::HOST).or(request.uri.authority().map(Authority::as_str))

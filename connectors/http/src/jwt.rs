@@ -13,6 +13,8 @@ use crate::limits::{MAX_KEYS, MAX_PATTERNS, MIN_KEY};
 
 /// The start of the year 5138. A later expiry is a mistake: JavaScript counts milliseconds.
 const MAX_EXPIRY: Duration = Duration::from_secs(100_000_000_000);
+/// How far the clock of the application that signs may be ahead.
+const CLOCK_LEEWAY: Duration = Duration::from_secs(60);
 const UNKNOWN_KEY: &str = "the token is not signed with a key of this node";
 
 /// The keys with which tokens may be signed now.
@@ -31,6 +33,8 @@ pub(crate) struct Grant {
 #[derive(Deserialize)]
 struct Claims {
     exp: f64,
+    nbf: Option<f64>,
+    aud: Option<Value>,
     /// Patterns for each right, or for a list of rights.
     netchan: BTreeMap<String, Vec<String>>,
 }
@@ -63,9 +67,17 @@ impl Keys {
         let found =
             self.current().iter().find_map(|key| Some((decode(token, key).transpose()?, Arc::clone(key))));
         let (claims, key) = found.ok_or(UNKNOWN_KEY)?;
-        let Claims { exp, netchan } = serde_json::from_value(claims?).map_err(|error| {
+        let Claims { exp, nbf, aud, netchan } = serde_json::from_value(claims?).map_err(|error| {
             format!(r#"a token needs claims as in {{"exp": SECONDS, "netchan": {{"read": ["chat/7/*"]}}}}: {error}"#)
         })?;
+        if nbf.is_some_and(|start| start > (now() + CLOCK_LEEWAY).as_secs_f64()) {
+            return Err("the token is not valid yet".into());
+        }
+        let is_ours = |name: &Value| name == "netchan";
+        if aud.is_some_and(|aud| !is_ours(&aud) && !aud.as_array().is_some_and(|all| all.iter().any(is_ours)))
+        {
+            return Err("the token's `aud` does not include netchan".into());
+        }
         let expires = Duration::try_from_secs_f64(exp).ok().filter(|time| *time < MAX_EXPIRY);
         let expires = expires.ok_or("the token's `exp` must count seconds since 1970")?;
         Ok(Grant { rights: parse_rights(&netchan)?, expires, key })
@@ -88,8 +100,13 @@ impl fmt::Debug for Keys {
 
 impl Grant {
     pub(crate) fn time_left(&self) -> Duration {
-        self.expires.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::MAX))
+        self.expires.saturating_sub(now())
     }
+}
+
+/// The time since 1970. With a clock from before that, every token has expired.
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(MAX_EXPIRY)
 }
 
 fn parse_rights(claim: &BTreeMap<String, Vec<String>>) -> Result<Rights, String> {
@@ -111,28 +128,33 @@ fn parse_rights(claim: &BTreeMap<String, Vec<String>>) -> Result<Rights, String>
 /// The claims of a token; `None` if another key has signed it.
 #[cfg(feature = "jwt")]
 fn decode(token: &[u8], key: &[u8]) -> Result<Option<Value>, String> {
-    use jsonwebtoken::crypto::{CryptoProvider, rust_crypto};
-    use jsonwebtoken::errors::ErrorKind as Flaw;
-    use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+    use jsonwebtoken::crypto::{self, CryptoProvider, rust_crypto};
+    use jsonwebtoken::{Algorithm, DecodingKey};
 
     // If the program has enabled a second provider and chosen none, decoding would panic.
     if CryptoProvider::try_get_default().is_none() {
         let _ = rust_crypto::DEFAULT_PROVIDER.install_default();
     }
-    let mut validation = Validation::new(Algorithm::HS256);
-    validation.set_audience(&["netchan"]);
-    validation.required_spec_claims.clear();
-    (validation.validate_exp, validation.validate_nbf) = (false, true);
-    let decoded =
-        DecodingKey::from_secret(key).and_then(|key| jsonwebtoken::decode(token, &key, &validation));
-    let flaw = match decoded.map_err(jsonwebtoken::errors::Error::into_kind) {
-        Ok(token) => return Ok(Some(token.claims)),
-        Err(Flaw::InvalidSignature) => return Ok(None),
-        Err(Flaw::ImmatureSignature) => "the token is not valid yet",
-        Err(Flaw::InvalidAudience) => "the token's `aud` does not include netchan",
-        Err(_) => "the token is not a valid JSON Web Token with the algorithm HS256",
+    let invalid = || "the token is not a valid JSON Web Token".to_owned();
+    let json = |part| serde_json::from_slice::<Value>(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+    let (signed, signature) =
+        str::from_utf8(token).ok().and_then(|it| it.rsplit_once('.')).ok_or_else(invalid)?;
+    let (header, claims) = signed.split_once('.').ok_or_else(invalid)?;
+    // Java's jjwt chooses among these by the length of the key.
+    let algorithm = match json(header).ok_or_else(invalid)?["alg"].as_str() {
+        Some("HS256") => Algorithm::HS256,
+        Some("HS384") => Algorithm::HS384,
+        Some("HS512") => Algorithm::HS512,
+        other => {
+            let other = other.unwrap_or("missing");
+            return Err(format!("the token's algorithm is {other:.20}; it must be HS256, HS384 or HS512"));
+        }
     };
-    Err(flaw.to_owned())
+    // The library's own check of claims refuses some that mean nothing here, such as an object as `sub`.
+    let is_signed = DecodingKey::from_secret(key)
+        .and_then(|key| crypto::verify(signature, signed.as_bytes(), &key, algorithm));
+    is_signed.map_err(|_| invalid())?.then(|| json(claims).ok_or_else(invalid)).transpose()
 }
 
 #[cfg(not(feature = "jwt"))]

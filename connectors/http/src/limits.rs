@@ -21,11 +21,25 @@ pub(crate) const MAX_TEXT: usize = 200;
 pub(crate) const CHUNK: usize = 256 << 10;
 /// The same for an event.
 pub(crate) const EVENT: usize = 64 << 10;
-/// The time for a request's head, for its body, and for storing it. A client that reads nothing for this long is disconnected.
+/// Readers that use large buffers at the same time, of about 1 MiB each.
+pub(crate) const FAST_READERS: usize = 32;
+/// The size of chunks and events for the others.
+pub(crate) const SMALL_CHUNK: usize = 16 << 10;
+/// The time for a request's head, and for storing its body. A client that reads nothing for this long is disconnected.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The bytes of a body that must arrive in each such time.
+pub(crate) const MIN_UPLOAD: usize = 16 << 10;
+/// The bytes of a refused body that are read and dropped, within that time.
+pub(crate) const MAX_DISCARDED: usize = 2 * MAX_BODY;
+/// The time for a proxy's next request. Google's load balancer keeps a connection for 600 seconds, and fails a request that meets its end.
+pub(crate) const PROXY_TIMEOUT: Duration = Duration::from_secs(620);
+/// The time after which an event stream ends if its client's machine has vanished. It resumes exactly, so that costs little.
+pub(crate) const VANISHED: Duration = Duration::from_secs(30);
+/// The time before a browser asks a sealed channel for events again. Its timers overflow after 24 days.
+pub(crate) const SEALED_RETRY: Duration = Duration::from_secs(20 * 86_400);
 /// How long a long poll waits, unless the program sets another time.
 pub(crate) const LONG_POLL: Duration = Duration::from_secs(20);
 /// The longest silence between server-sent events.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
-/// The time for finding the length of a response in HTTP/1.0. nginx waits 60 seconds for its headers.
+/// The time for finding the length of a response that cannot be broken off. nginx waits 60 seconds for its headers.
 pub(crate) const MEASURING: Duration = Duration::from_secs(30);

@@ -4,16 +4,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, CONNECTION};
+use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE};
 use hyper::http::uri::Scheme;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
 use netchan::{Error, ErrorKind};
 use rustix::process::{Resource, getrlimit};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -23,14 +24,14 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tower_service::Service as _;
 
-use crate::access::Exposure;
+use crate::access::{Exposure, is_proxied};
 use crate::limits::{EVENT, MAX_CONNECTIONS, MAX_HEAD, TIMEOUT};
 use crate::listen;
 use crate::metrics::{health, ready};
 use crate::response::{Refusal, Response, WithHeaders};
 use crate::service::Service;
 use crate::slots::{Crowded, Slot, Slots};
-use crate::stall::WriteTimeout;
+use crate::stall::{Peer, RequestTimer, WriteTimeout};
 use crate::tls::Certificate;
 
 /// A reader needs a second descriptor if another program has the data directory, and most must remain for the node.
@@ -203,23 +204,28 @@ impl Shared {
 
     async fn connection(&self, socket: TcpStream, slot: &Slot) -> io::Result<()> {
         socket.set_nodelay(true)?;
-        let socket = WriteTimeout::new(socket);
+        let peer = Arc::<Peer>::default();
+        let socket = WriteTimeout::new(socket, Arc::clone(&peer));
         match self.certificate.as_ref().map(Certificate::acceptor) {
             Some(tls) => {
-                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??), slot).await
+                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??), slot, peer)
+                    .await
             }
-            None => self.requests(Box::new(socket), slot).await,
+            None => self.requests(Box::new(socket), slot, peer).await,
         }
     }
 
-    async fn requests(&self, socket: Box<dyn Socket>, slot: &Slot) -> io::Result<()> {
+    async fn requests(&self, socket: Box<dyn Socket>, slot: &Slot, peer: Arc<Peer>) -> io::Result<()> {
         let mut connection = pin!(
             http1::Builder::new()
-                .timer(TokioTimer::new())
+                .timer(RequestTimer(Arc::clone(&peer)))
                 .header_read_timeout(TIMEOUT)
                 .max_buf_size(2 * EVENT)
                 .max_header_size(MAX_HEAD)
-                .serve_connection(TokioIo::new(socket), service_fn(|request| self.respond(request, slot)))
+                .serve_connection(
+                    TokioIo::new(socket),
+                    service_fn(|request| self.respond(request, slot, &peer))
+                )
         );
         tokio::select! {
             biased;
@@ -229,7 +235,15 @@ impl Shared {
         connection.await.map_err(io::Error::other)
     }
 
-    async fn respond(&self, mut request: Request<Incoming>, slot: &Slot) -> io::Result<Response> {
+    async fn respond(
+        &self,
+        mut request: Request<Incoming>,
+        slot: &Slot,
+        peer: &Peer,
+    ) -> io::Result<Response> {
+        let is_proxied = request.method() != Method::OPTIONS
+            && is_proxied(request.headers())
+            && request.uri().path().starts_with("/v1/");
         let is_event_source =
             request.headers().get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
         let may_stay = slot.admits(&request);
@@ -241,12 +255,19 @@ impl Shared {
         let Ok(response) = match (self.service.get(), request.uri().path()) {
             (Some(service), _) => service.clone().call(request).await,
             (None, "/healthz") => Ok(health()),
-            (None, "/ready") => Ok(ready(None, true)),
+            (None, "/ready") => Ok(ready(None, true).await),
             (None, _) => Ok(Refusal::unavailable("the node is starting").into_response()),
         };
         // A browser connects again after a closed connection, but never after an error status.
         if is_event_source && response.status() == StatusCode::SERVICE_UNAVAILABLE {
             return Err(io::Error::other("an event stream cannot be served now"));
+        }
+        // A stranger could say so too, to keep a slot for longer.
+        if is_proxied && response.status().is_success() {
+            peer.is_proxy.store(true, Ordering::Relaxed);
+        }
+        if response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
+            peer.awaits_events.store(true, Ordering::Relaxed);
         }
         Ok(if may_stay { response } else { response.with(CONNECTION, "close") })
     }

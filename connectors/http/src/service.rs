@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Method, Request};
+use hyper::{Method, Request, Version};
 use netchan::{ChannelName, Error, ErrorKind, Node, Permissions};
 use percent_encoding::percent_decode_str;
 
@@ -24,7 +24,7 @@ use crate::overview::Overview;
 use crate::page;
 use crate::response::{Body, Refusal, Response, WithHeaders};
 use crate::slots::Crowded;
-use crate::stream::{EXPOSED, Streams, Upload};
+use crate::stream::{EXPOSED, Streams, Upload, discard};
 
 /// The routes of a node: its channels, its page and its metrics. Cheap to clone.
 ///
@@ -94,7 +94,7 @@ impl Service {
         self.0.streams.end_live_reads();
     }
 
-    /// Accepts JSON Web Tokens that are signed with HS256 and one of these keys. `docs/web-apps.md` describes their claims.
+    /// Accepts JSON Web Tokens that are signed with HS256, HS384 or HS512 and one of these keys. `docs/web-apps.md` describes their claims.
     ///
     /// From then on requests need a token, also if the node has none, so call it before you serve. A later call replaces the keys, and
     /// responses whose key is gone get no more records.
@@ -152,8 +152,12 @@ struct Routes {
 }
 
 impl Routes {
-    async fn respond(self: Arc<Self>, request: Parts, body: Upload) -> Result<Response, Infallible> {
-        let mut response = self.route(&request, body).await.unwrap_or_else(Refusal::into_response);
+    async fn respond(self: Arc<Self>, request: Parts, mut body: Upload) -> Result<Response, Infallible> {
+        let mut response = self.route(&request, &mut body).await.unwrap_or_else(Refusal::into_response);
+        if !response.status().is_success() && !discard(&request, body) && request.version <= Version::HTTP_11
+        {
+            response = response.with(header::CONNECTION, "close");
+        }
         let defaults = [
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             // A browser that is sent to a channel of HTML must not run it beside the page and its token.
@@ -177,7 +181,7 @@ impl Routes {
         Ok(response)
     }
 
-    async fn route(&self, request: &Parts, body: Upload) -> Result<Response, Refusal> {
+    async fn route(&self, request: &Parts, body: &mut Upload) -> Result<Response, Refusal> {
         self.origins.check(request)?;
         if request.method == Method::OPTIONS {
             return Ok(preflight(request));
@@ -202,7 +206,7 @@ impl Routes {
         }
         match &*path {
             "/healthz" => Ok(health()),
-            "/ready" => Ok(ready(Some(&self.node), true)),
+            "/ready" => Ok(ready(Some(&self.node), true).await),
             "/metrics" if client.rights()?.everywhere().has(Permissions::READ.and(Permissions::STATUS)) => {
                 Ok(self.monitor.metrics(&request.headers).await)
             }

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use netchan::files::read_settings;
 use netchan::{Error, ErrorKind};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
@@ -41,9 +42,11 @@ fn config(chain: &Path, key: &Path) -> Result<Arc<ServerConfig>, Error> {
             format!("cannot use {} as the {what} for HTTPS: {error}", path.display()),
         )
     };
-    let certificates = CertificateDer::pem_file_iter(chain).and_then(Iterator::collect);
+    let read = |path, what| read_settings(path).map_err(|error| unusable(path, what, &error));
+    let certificates = CertificateDer::pem_slice_iter(&read(chain, "certificate")?).collect::<Result<_, _>>();
     let certificates = certificates.map_err(|error| unusable(chain, "certificate", &error))?;
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, "private key", &error))?;
+    let key = PrivateKeyDer::from_pem_slice(&read(key, "private key")?)
+        .map_err(|error| unusable(key, "private key", &error))?;
     ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(certificates, key))

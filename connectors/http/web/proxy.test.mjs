@@ -1,9 +1,9 @@
-// The chat example and the protocol's client behind nginx.
+// The chat example and the protocol's client behind nginx and Caddy.
 
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { readFile, writeFile } from "node:fs/promises";
+import { open, readdir, readFile, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,12 +25,28 @@ async function start(options) {
   return node;
 }
 
-/** Returns its origin, and a function that returns all that it has logged. */
-async function nginx(node, config) {
+async function freeHost() {
   const free = createServer().listen(0, "127.0.0.1");
   await once(free, "listening");
   const host = `127.0.0.1:${free.address().port}`;
   await once(free.close(), "close");
+  return host;
+}
+
+/** Returns its origin. */
+async function caddy(node) {
+  const [origin, file] = [`http://${await freeHost()}`, join(node.directory, "Caddyfile")];
+  await writeFile(file, `{\nadmin off\nauto_https off\n}\n${origin} {\nbind 127.0.0.1\nreverse_proxy ${node.url}\n}\n`);
+  const env = { PATH: process.env.PATH, HOME: node.directory };
+  const child = spawn("caddy", ["run", "--config", file, "--adapter", "caddyfile"], { env, stdio: "ignore" });
+  onTestFinished(() => child.kill());
+  await eventually(() => fetch(`${origin}/ready`).then(({ status }) => status, String)).toBe(200);
+  return origin;
+}
+
+/** Returns its origin, and a function that returns all that it has logged. */
+async function nginx(node, config) {
+  const host = await freeHost();
   const hosts = { 8080: host, 4437: new URL(node.url).host };
   await writeFile(
     join(node.directory, "nginx.conf"),
@@ -146,4 +162,40 @@ test("clients read all of a long channel through the defaults of nginx", async (
     await fetch(url, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(values) });
   for (const response of [await stream({ url, live: false }), await fetch(url)])
     expect(await response.json()).toEqual([...values, ...values]);
+});
+
+test("behind Caddy, a read that meets a damaged record does not look complete", async () => {
+  const node = await start();
+  await node.run(["send", "log", "--seal"], `${"x".repeat(1000)}\n`.repeat(20_000));
+  await node.kill();
+  const files = await readdir(join(node.dataDir, "channels"), { recursive: true });
+  const segment = files.filter((name) => name.endsWith(".log")).sort()[0];
+  const file = await open(join(node.dataDir, "channels", segment), "r+");
+  await file.write("damaged!", 3_000_000);
+  await file.close();
+  await node.restart();
+  const url = `${await caddy(node)}/v1/stream/log`;
+
+  const first = await fetch(`${url}?offset=-1`);
+  const [next, count] = [first.headers.get("Stream-Next-Offset"), (await first.text()).length / 1000];
+  expect([Number(next.split("_").at(-1)), first.headers.get("Stream-Closed")]).toEqual([count, null]);
+  expect((await fetch(`${url}?offset=${next}`)).status).toBe(410);
+  expect((await fetch(url)).status).toBe(400);
+});
+
+test("behind nginx, a refused upload has its status", async () => {
+  const [origin] = await nginx(await start({ jwtKey: randomBytes(32).toString("hex") }), CONFIG);
+  for (const size of [20_000, 1_000_000]) {
+    for (let count = 0; count < 50; count++) {
+      expect((await fetch(`${origin}/v1/stream/x`, { method: "PUT", body: new Uint8Array(size) })).status).toBe(401);
+    }
+  }
+});
+
+test("HEAD has the expiry behind a cache that turns it into GET", async () => {
+  const node = await start();
+  await fetch(`${node.url}/v1/stream/x`, { method: "PUT", headers: { "Stream-TTL": "600" } });
+  const cached = CONFIG.replace("http {", "http { proxy_cache_path cache keys_zone=all:1m; proxy_cache all;");
+  const [origin] = await nginx(node, cached);
+  expect((await fetch(`${origin}/v1/stream/x`, { method: "HEAD" })).headers.get("Stream-TTL")).toBe("600");
 });

@@ -62,7 +62,7 @@ test.for(Object.entries(SIGNERS))("only valid tokens of %s pass, and none is log
       altered: other.split(".").with(1, good.split(".")[1]).join("."),
       stripped: good.replace(/[^.]+$/, ""),
       unsigned: await sign(claims(rights, "**"), null, "none"),
-      algorithm: await sign(claims(rights, "**"), KEY, "HS512"),
+      algorithm: good.split(".").with(0, Buffer.from('{"alg":"RS256"}').toString("base64url")).join("."),
       key: await sign(claims(rights, "**"), `${KEY}x`),
     });
   };
@@ -77,6 +77,7 @@ test.for(Object.entries(SIGNERS))("only valid tokens of %s pass, and none is log
   }
 
   for (const name of ["ann", "bob"]) await status("PUT", `/v1/stream/chat/${name}`, good);
+  expect(await status("HEAD", "/v1/stream/chat/ann", await sign(claims(ALL, "**"), KEY, "HS512"))).toBe(200);
   const list = async (token) => (await fetch(`${node.url}/v1/node?token=${token}`)).text();
   await expect.poll(() => list(inUrl[0][1]), { timeout: 60_000 }).toContain("chat/bob");
   for (const [, token] of inUrl) expect(await list(token)).not.toContain("chat/ann");

@@ -1,6 +1,7 @@
 //! The connection to a NATS server: credentials, outages, and core NATS as a [`PubSub`].
 
 use std::fmt::Display;
+use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -20,10 +21,14 @@ use crate::pubsub::{PubSub, Subscription};
 use crate::subject;
 
 /// The time within which a server must answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The time for connecting. The client tells nothing of its progress, and needs four round trips with TLS.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time between two pings. The client gives a connection up when two are unanswered.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Unread messages of a subscription. Further ones are dropped.
 const CAPACITY: usize = 65_536;
-/// Refused reconnections after which the credentials count as wrong. They take about ten seconds, which a server may need to load accounts.
+/// Refused reconnections after which the credentials count as wrong. They take 10 to 25 seconds, which a server may need to load accounts.
 const MAX_DENIALS: u32 = 13;
 /// Ends the subject of a message that a client sends to itself.
 const ECHO: &str = ".netchan-echo";
@@ -35,6 +40,8 @@ const ECHO: &str = ".netchan-echo";
 pub struct NatsBuilder {
     options: ConnectOptions,
     credentials: Option<PathBuf>,
+    /// The client reads these whole, so their size is checked first.
+    pem_files: Vec<PathBuf>,
 }
 
 impl NatsBuilder {
@@ -54,13 +61,21 @@ impl NatsBuilder {
     }
 
     /// Requires TLS, and trusts the authorities in this PEM file instead of the system's.
-    pub fn tls_ca(self, file: impl Into<PathBuf>) -> NatsBuilder {
-        NatsBuilder { options: self.options.add_root_certificates(file.into()).require_tls(true), ..self }
+    pub fn tls_ca(mut self, file: impl Into<PathBuf>) -> NatsBuilder {
+        let file = file.into();
+        self.pem_files.push(file.clone());
+        NatsBuilder { options: self.options.add_root_certificates(file).require_tls(true), ..self }
     }
 
     /// Requires TLS, and presents this certificate. Both files are PEM.
-    pub fn tls_certificate(self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> NatsBuilder {
-        let options = self.options.add_client_certificate(certificate.into(), key.into());
+    pub fn tls_certificate(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> NatsBuilder {
+        let (certificate, key) = (certificate.into(), key.into());
+        self.pem_files.extend([certificate.clone(), key.clone()]);
+        let options = self.options.add_client_certificate(certificate, key);
         NatsBuilder { options: options.require_tls(true), ..self }
     }
 
@@ -84,10 +99,24 @@ impl NatsBuilder {
         let address =
             address.ok_or_else(|| Error::Invalid(format!("invalid server {url}: write nats://HOST:PORT")))?;
         let mut options = self.options;
+        // A pipe can be read only once.
+        #[cfg(unix)]
+        let is_pipe = |file: &PathBuf| {
+            file.metadata().is_ok_and(|it| std::os::unix::fs::FileTypeExt::is_fifo(&it.file_type()))
+        };
+        #[cfg(not(unix))]
+        let is_pipe = |_: &PathBuf| false;
+        for file in self.pem_files.into_iter().filter(|file| !is_pipe(file)) {
+            if let Err(why) = read(file.clone()).await
+                && why.kind() == io::ErrorKind::FileTooLarge
+            {
+                return Err(Error::Invalid(format!("cannot read {}: {why}", file.display())));
+            }
+        }
         if let Some(file) = self.credentials {
             let invalid =
                 |why| Error::Invalid(format!("cannot read credentials from {}: {why}", file.display()));
-            options = match tokio::fs::read_to_string(&file).await.map_err(invalid)?.trim() {
+            options = match String::from_utf8_lossy(&read(file.clone()).await.map_err(invalid)?).trim() {
                 seed if seed.starts_with("SU") => options.nkey(seed.to_owned()),
                 text => options.credentials(text).map_err(invalid)?,
             };
@@ -95,8 +124,8 @@ impl NatsBuilder {
         let (changes, health) = watch::channel(Health::default());
         let options = options
             .name("netchan")
-            .connection_timeout(TIMEOUT)
-            .ping_interval(TIMEOUT)
+            .connection_timeout(CONNECT_TIMEOUT)
+            .ping_interval(PING_INTERVAL)
             .subscription_capacity(CAPACITY)
             .event_callback(move |event| {
                 changes.send_modify(|health| health.see(event));
@@ -114,6 +143,10 @@ impl NatsBuilder {
         })?;
         Ok(Nats { client, server, health, unflushed: AtomicU64::new(u64::MAX) })
     }
+}
+
+async fn read(file: PathBuf) -> io::Result<Vec<u8>> {
+    tokio::task::spawn_blocking(|| netchan::files::read_settings(file)).await?
 }
 
 /// The sum of a connection's events.
@@ -140,6 +173,11 @@ impl Health {
                 if why == ConnectErrorKind::AuthorizationViolation.to_string() =>
             {
                 self.denials = self.denials.saturating_add(1);
+                if self.denials == 1 {
+                    tracing::warn!(
+                        "the NATS server refuses to connect again: {why}; the credentials may have changed"
+                    );
+                }
                 if self.denials == MAX_DENIALS {
                     self.refusal =
                         Some(format!("cannot connect again: {why}; the credentials may have changed"));
@@ -182,7 +220,7 @@ impl Clone for Nats {
 impl Nats {
     /// Returns a builder, for credentials and TLS.
     pub fn builder() -> NatsBuilder {
-        NatsBuilder { options: ConnectOptions::new(), credentials: None }
+        NatsBuilder { options: ConnectOptions::new(), credentials: None, pem_files: Vec::new() }
     }
 
     /// Connects without credentials. For errors and cancel safety see [`NatsBuilder::connect`].

@@ -17,8 +17,6 @@ pub(crate) const BEFORE_FIRST: Position =
 
 /// The time between two moves of a trailing cursor.
 pub(crate) const TRAIL_INTERVAL: Duration = Duration::from_secs(1);
-/// The time that such a move may hold up receiving.
-pub(crate) const TRAIL_TIME: Duration = Duration::from_secs(10);
 
 /// The next thing that a [`Source`] has.
 #[derive(Debug)]
@@ -358,8 +356,8 @@ pub async fn trail(commit: impl Future<Output = Result<(), Error>>) -> Result<()
                 ErrorKind::BeyondEnd | ErrorKind::OtherLog | ErrorKind::NoChannel | ErrorKind::Deleted
             )
     };
-    match tokio::time::timeout(TRAIL_TIME, commit).await {
-        Ok(Err(error)) if !is_reported(&error) => Err(error),
+    match netchan::unless_silent(None, commit).await {
+        Some(Err(error)) if !is_reported(&error) => Err(error),
         _ => Ok(()),
     }
 }

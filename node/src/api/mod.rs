@@ -11,6 +11,8 @@ mod failure;
 mod handles;
 #[doc(hidden)]
 pub mod lane;
+#[doc(hidden)]
+pub use netchan_store::files;
 mod members;
 mod node;
 mod node_builder;

@@ -85,6 +85,19 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.node().served_store().is_some()
     }
 
+    /// Checks that no other program has taken the data directory from this one. That can happen on a shared folder, where locks may
+    /// exclude nobody. A service calls this for its health check.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Locked`](crate::ErrorKind::Locked): the node stores nothing any more, and has to be started again.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn check_directory(&self) -> Rt::Output<Result<(), Error>> {
+        let runtime = Arc::clone(&self.0);
+        Rt::try_run(async move { runtime.check_directory().await })
+    }
+
     /// Takes the data directory if no program holds it, and returns whether this one does. If another program
     /// holds it, this node listens on its [address](crate::NodeBuilder::listen) all the same, and passes
     /// connections on to the holder; [`local_addr`](Self::local_addr) is `None` if the address is in use.

@@ -116,6 +116,14 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// For commands that change nothing and wait for no new record. On a shared folder the node then opens its directory read-only,
+    /// since taking it would stop a writer on another machine.
+    #[doc(hidden)]
+    pub fn only_reads(mut self, only_reads: bool) -> NodeBuilder<Rt> {
+        self.settings.only_reads = only_reads;
+        self
+    }
+
     /// Whether a [shared](Self::shared) node is the successor of the program that holds the data directory, once it has called
     /// [`Node::hold`]. Other programs then leave the directory to it, and it returns it to nobody. Until then the holder gives new channels the
     /// [settings](Self::created) and [defaults](Self::defaults) of this node, and if this node has a token, closes a port that it has only because it was free.

@@ -70,7 +70,8 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
 
     /// Stops trying to reach the node after this time without a connection: while it is opened, and after each
     /// loss. [`recv`](crate::api::Receiver::recv) then returns
-    /// [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. By default it tries forever.
+    /// [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. An attempt that is under way gets this time for
+    /// each step of its handshake. By default it tries forever.
     pub fn give_up_after(self, time: Duration) -> ReceiverBuilder<Rt> {
         let since = self.0.runtime.now();
         self.set(|options| options.give_up = Some(GiveUp { after: time, since }))

@@ -177,8 +177,8 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
 
     /// Stops trying to reach the node of the channel after this time without a connection: at the start, and
     /// after each loss. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
-    /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. By
-    /// default it tries forever. Without effect on a channel of this node.
+    /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. An attempt
+    /// that is under way gets this time for each step of its handshake. By default it tries forever. Without effect on a channel of this node.
     pub fn give_up_after(self, time: Duration) -> SenderBuilder<Rt> {
         let give_up = Some(GiveUp { after: time, since: self.runtime.now() });
         SenderBuilder { give_up, ..self }
@@ -334,6 +334,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         (stream.chosen, stream.is_metered) = (route.chosen.clone(), self.push.is_some());
         if let Some(memory) = self.push {
             stream.queue.share(memory);
+            stream.finish_attempts();
         }
         if self.resends_written {
             stream.publication.resend_written();

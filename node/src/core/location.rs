@@ -34,7 +34,16 @@ pub enum Location {
 /// # Errors
 /// Errors of opening a store, except that it is locked.
 pub fn find(data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
-    match Store::open(disk(data_dir)?, options) {
+    find_on(disk(data_dir)?, data_dir, options)
+}
+
+/// The same for a program that changes nothing. On a shared folder, its store is read-only.
+pub(crate) fn find_for_reading(data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
+    find_on(disk(data_dir)?.only_for_reading(), data_dir, options)
+}
+
+fn find_on(disk: RealDisk, data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
+    match Store::open(Arc::new(disk), options) {
         Ok(store) => Ok(Location::Owned(store)),
         Err(StoreError::Locked { .. }) => {
             tracing::debug!(dir = %data_dir.display(), "another process has the data directory open: using its socket");
@@ -46,16 +55,16 @@ pub fn find(data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
 
 /// Starts the replica of a data directory. `None`: another process has the directory open. Blocks.
 pub(crate) fn start_replica(data_dir: &Path, bucket: &BucketOptions) -> Result<Option<Arc<Replica>>, Error> {
-    match Replica::start(disk(data_dir)?, bucket) {
+    match Replica::start(Arc::new(disk(data_dir)?), bucket) {
         Ok(replica) => Ok(Some(Arc::new(replica))),
         Err(StoreError::Locked { .. }) => Ok(None),
         Err(error) => Err(Error::from(error).about(data_dir.display())),
     }
 }
 
-fn disk(data_dir: &Path) -> Result<Arc<RealDisk>, Error> {
+fn disk(data_dir: &Path) -> Result<RealDisk, Error> {
     let failed = |error| Error::new(ErrorKind::Io, format!("{}: {error}", data_dir.display()));
-    RealDisk::new(data_dir).map(Arc::new).map_err(failed)
+    RealDisk::new(data_dir).map_err(failed)
 }
 
 /// The path of a data directory's socket: in the directory, or where a process listens because the directory's file system

@@ -7,7 +7,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::Instant;
+use netchan_proto::limits::PEER_TIMEOUT;
 
+use crate::driver::silence::{Sign, poll_attempt};
 use crate::driver::stream_driver::{StreamDriver, work};
 use crate::driver::tls::TlsStream;
 use crate::driver::{BoxFuture, Connected, Connector, NodeRuntime, Runtime, Timer};
@@ -33,6 +35,10 @@ pub(super) struct ClientLink<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     connector: Connector<Rt::Stream>,
     link: Link<Rt>,
+    /// The time at which the present attempt had its byte stream.
+    connected_at: Option<Instant>,
+    /// A peer has accepted the present attempt. That is progress only once, since an attempt may try one node after another.
+    is_accepted: bool,
     /// Ready when the connection is to be replaced.
     moved: Option<BoxFuture<()>>,
     replaced: Option<Replaced>,
@@ -51,6 +57,8 @@ impl<Rt: Runtime> ClientLink<Rt> {
             runtime,
             connector,
             link: Link::Down,
+            connected_at: None,
+            is_accepted: false,
             moved: None,
             replaced: None,
             look: None,
@@ -68,12 +76,15 @@ impl<Rt: Runtime> ClientLink<Rt> {
     ) -> Poll<()> {
         match &mut self.link {
             Link::Down if machine.wants_connect(now) => {
-                self.link = Link::Connecting((self.connector)());
+                (self.link, self.is_accepted) = (Link::Connecting((self.connector)()), false);
+                machine.connecting(now);
                 return Poll::Ready(());
             }
             Link::Down => {}
-            Link::Connecting(attempt) => match attempt.as_mut().poll(cx) {
-                Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, address })) => {
+            Link::Connecting(attempt) => match poll_attempt(|| attempt.as_mut().poll(cx)) {
+                (Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, address })), _) => {
+                    Sign::Heard.give();
+                    self.connected_at = Some(now);
                     (self.moved, self.replaced) = (moved, address.replaced);
                     machine.connected(side, trusted, now);
                     if let Some(connection) = machine.connection().filter(|_| self.replaced.is_some()) {
@@ -83,8 +94,13 @@ impl<Rt: Runtime> ClientLink<Rt> {
                     self.link = Link::Up(StreamDriver::new(stream, self.runtime.runtime().timer()));
                     return Poll::Ready(());
                 }
-                Poll::Ready(Err(lost)) => return self.lost(machine, lost),
-                Poll::Pending => {}
+                (Poll::Ready(Err(lost)), _) => return self.lost(machine, lost),
+                (Poll::Pending, true) if !self.is_accepted => {
+                    Sign::Heard.give();
+                    self.is_accepted = true;
+                    machine.connecting(now);
+                }
+                (Poll::Pending, _) => {}
             },
             Link::Up(_) if machine.connection().is_none() => {
                 return self.lost(machine, DisconnectReason::Eof);
@@ -97,7 +113,12 @@ impl<Rt: Runtime> ClientLink<Rt> {
                     self.runtime.spare_buffers.lend(connection);
                 }
                 return match driver.poll_turn(machine, cx) {
-                    Poll::Ready(Ok(())) => Poll::Ready(()),
+                    Poll::Ready(Ok(())) => {
+                        if machine.connection().is_some_and(|connection| connection.last_progress() >= now) {
+                            Sign::Heard.give();
+                        }
+                        Poll::Ready(())
+                    }
                     Poll::Ready(Err(lost)) => self.lost(machine, lost),
                     Poll::Pending => {
                         if let Some(connection) = machine.connection() {
@@ -134,7 +155,10 @@ impl<Rt: Runtime> ClientLink<Rt> {
 
     fn lost(&mut self, machine: &mut impl ConnectingMachine, lost: DisconnectReason) -> Poll<()> {
         (self.link, self.moved, self.look) = (Link::Down, None, None);
-        machine.disconnected(lost, self.timer.now());
+        let now = self.timer.now();
+        let has_lasted = self.connected_at.take().is_some_and(|at| now.since(at) > PEER_TIMEOUT);
+        if has_lasted { Sign::Lost } else { Sign::Refused }.give();
+        machine.disconnected(lost, now);
         Poll::Ready(())
     }
 }

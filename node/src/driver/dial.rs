@@ -14,6 +14,7 @@ use netchan_proto::Side;
 
 use crate::driver::connect::first_connected;
 use crate::driver::lan::with_scopes;
+use crate::driver::silence::Sign;
 use crate::driver::tls::{Dialled, Security};
 use crate::driver::{Accepted, BoxFuture, Connected, Keepalive, NodeRuntime, Runtime, TaskHandle};
 use crate::machine::DisconnectReason;
@@ -91,11 +92,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self: &Arc<Self>,
         remote: Remote,
     ) -> Result<Connected<Rt::Stream>, DisconnectReason> {
-        self.in_time(async {
-            let addresses = self.resolve(remote.clone()).await?;
-            self.dial_any(Some(remote), addresses).await
-        })
-        .await
+        let addresses = self.in_time(self.resolve(remote.clone())).await?;
+        self.dial_any(Some(remote), addresses).await
     }
 
     /// Connects to the first of the addresses of a member of the cluster.
@@ -104,7 +102,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         addresses: Vec<SocketAddr>,
     ) -> Result<Connected<Rt::Stream>, DisconnectReason> {
         let member = addresses.first().map(ToString::to_string).unwrap_or_default();
-        self.in_time(self.dial_any(None, addresses)).await.map_err(|lost| match lost {
+        self.dial_any(None, addresses).await.map_err(|lost| match lost {
             DisconnectReason::Io(error) => {
                 DisconnectReason::Io(format!("{member} has the channel and cannot be reached: {error}"))
             }
@@ -112,6 +110,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         })
     }
 
+    /// Each step has a time limit of its own, since each takes a round trip.
     pub(super) async fn dial_any(
         self: &Arc<Self>,
         remote: Option<Remote>,
@@ -123,20 +122,22 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Box::pin(async move { Ok((connecting.await?, address)) })
         };
         let addresses = addresses.into_iter().flat_map(with_scopes).collect();
-        let (mut stream, address) = first_connected(addresses, connect, self.runtime().timer()).await?;
+        let (mut stream, address) =
+            self.in_time(first_connected(addresses, connect, self.runtime().timer())).await?;
+        Sign::Accepted.give();
         if !self.tls().is_wanted(address.ip()) {
             return Ok(Connected { address: address.into(), ..Connected::new(stream, Side::Dialler) });
         }
         let remote =
             &remote.unwrap_or_else(|| Remote { host: address.ip().to_string(), port: address.port() });
-        let security = match self.tls().dial::<Rt>(&mut stream, remote).await? {
+        let security = match self.in_time(self.tls().dial::<Rt>(&mut stream, remote)).await? {
             Dialled::Tls(session) => {
                 self.remember_tls(remote).await;
                 Security::Tls(session)
             }
             Dialled::NoTls => {
                 self.allow_plain(remote).await?;
-                stream = Rt::connect(address, keepalive).await?;
+                stream = self.in_time(Rt::connect(address, keepalive)).await?;
                 Security::Fallback
             }
         };

@@ -27,6 +27,7 @@ mod relay;
 pub(crate) mod retire;
 pub(crate) mod route;
 pub(crate) mod runtime;
+mod silence;
 mod spare_buffers;
 pub(crate) mod stream_driver;
 pub(crate) mod tasks;
@@ -45,6 +46,8 @@ pub use self::runtime::{
     Accepted, BoxFuture, ConnectWith, Connected, Connector, Datagrams, FAR_FUTURE, FromStream, Keepalive,
     Runtime, TaskHandle, Timer,
 };
+#[doc(hidden)]
+pub use self::silence::unless_silent;
 pub use self::tls::TlsMode;
 pub use self::write_vectored::write_vectored;
 #[cfg(windows)]

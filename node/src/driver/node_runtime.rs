@@ -60,6 +60,7 @@ pub(crate) struct Settings {
     pub(crate) in_memory: bool,
     pub(crate) shared: bool,
     pub(crate) guest: bool,
+    pub(crate) only_reads: bool,
     pub(crate) standby: bool,
     pub(crate) listen: Option<String>,
     pub(crate) must_listen: bool,
@@ -291,7 +292,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.runtime.timer().now()
     }
 
-    /// Limits `call` to the time that a handshake may take.
+    /// Limits `call` to the time that a step of a handshake may take.
     pub(super) async fn in_time<T, E: From<io::Error>>(
         &self,
         call: impl Future<Output = Result<T, E>>,

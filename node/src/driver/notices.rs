@@ -14,14 +14,14 @@ use crate::client::GiveUp;
 use crate::client::publisher::{PublisherOptions, PublisherStream};
 use crate::client::receiver::{Next, ReceiverCore, ReceiverOptions};
 use crate::driver::client_driver::ClientDriver;
-use crate::driver::waiting::within;
+use crate::driver::unless_silent;
 use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use crate::target::Remote;
 
-/// The time that a node gets to give its notices, or to store one.
-pub(super) const NOTICE_TIME: Duration = Duration::from_secs(10);
+/// The time for which a node that is to store a notice may be unreachable.
+const NOTICE_TIME: Duration = Duration::from_secs(10);
 
 /// The notices of some nodes, as far as they were read.
 #[derive(Debug, Default)]
@@ -72,7 +72,8 @@ impl Notices {
                 }
             }
         });
-        let read = within(&mut runtime.runtime().timer(), NOTICE_TIME, reading).await;
+        let read = unless_silent(runtime.runtime().timer(), None, reading).await;
+        let read = read.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
         read.inspect_err(|error| tracing::debug!(%keeper, %error, "cannot read which nodes have retired"))
             .is_ok()
     }

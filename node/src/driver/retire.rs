@@ -15,13 +15,16 @@ use netchan_store::ClusterFile;
 
 pub(crate) use self::collectors::Collector;
 use crate::core::node::NodeCore;
-use crate::driver::notices::NOTICE_TIME;
 use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::target::{Remote, meant_by};
 
 /// The pause between two looks at the cursors.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// The time for storing a notice. A silent seed is given up sooner, so this is for one whose disk hangs, and allows for ten long round trips.
+const ANNOUNCE_TIME: Duration = Duration::from_secs(60);
+/// The same during a shutdown, which must fit the time that a container gets.
+const CORRECTION_TIME: Duration = Duration::from_secs(10);
 /// The time that a further seed gets once one has the notice.
 const SPARE_TIME: Duration = Duration::from_secs(2);
 
@@ -55,7 +58,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let NodeStatus { node, now, .. } = self.status_here().await?;
         let text = format!("{}\n{}\n", now.0, sum_of_ends(&logs));
         let text = seeds.iter().fold(text, |text, seed| format!("{text}{seed}\n"));
-        let told = self.announce(seeds, retired(node, now, logs)).await;
+        let told = self.announce(seeds, retired(node, now, logs), ANNOUNCE_TIME).await;
         told.map_err(|error| error.about("all records are collected, but the cluster was not told"))?;
         let Some(dir) = self.settings.data_dir.clone() else { return Ok(()) };
         if let Err(error) = Rt::spawn_blocking(move || ClusterFile::Retired.write(&dir, &text)).await? {
@@ -74,7 +77,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if is_retired
             && let Ok(Some((seeds, notice))) = Rt::spawn_blocking(move || correction(&node, &dir)).await
         {
-            match self.announce(seeds, notice).await {
+            match self.announce(seeds, notice, CORRECTION_TIME).await {
                 Ok(()) => tracing::warn!(
                     "records were sent after this node retired; collectors report those that they lack"
                 ),
@@ -117,16 +120,21 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         match seeds.is_empty() && self.has_storage() {
             // This machine has the first node of the cluster.
             true => self.append_notice(None, &notice).await,
-            false => self.announce(seeds, notice).await,
+            false => self.announce(seeds, notice, ANNOUNCE_TIME).await,
         }
     }
 
     /// Stores the notice on all seeds that answer. One is enough, since collectors read all.
-    async fn announce(self: &Arc<Self>, seeds: Vec<Remote>, notice: Notice) -> Result<(), Error> {
+    async fn announce(
+        self: &Arc<Self>,
+        seeds: Vec<Remote>,
+        notice: Notice,
+        time: Duration,
+    ) -> Result<(), Error> {
         let mut telling: Vec<_> = seeds.into_iter().map(|seed| Box::pin(self.tell(seed, &notice))).collect();
         let mut told =
             Err(Error::new(ErrorKind::Config, "name another, permanent node of the cluster to join"));
-        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(NOTICE_TIME));
+        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(time));
         poll_fn(|cx| {
             telling.retain_mut(|telling| {
                 let Poll::Ready(stored) = telling.as_mut().poll(cx) else { return true };

@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::Connection;
 use crate::limits::{MAX_HEARTBEAT, PING_INTERVAL, SIGN_OF_LIFE};
 use crate::types::Instant;
-use crate::wire::{Message, StreamId};
+use crate::wire::{FRAME_HEADER_LEN, Message, StreamId};
 
 /// The token of a PONG that answers no PING. Those of PINGs are times.
 const UNASKED: u64 = u64::MAX;
+/// The bytes of PING or PONG.
+const PING_LEN: usize = FRAME_HEADER_LEN + size_of::<u64>();
 
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
@@ -22,6 +24,9 @@ pub(super) struct Liveness {
     pub(super) expects_since: Option<Instant>,
     /// The time since which parts of frames have arrived while this side has sent nothing, and its number of frames by then.
     silent_since: Option<(Instant, u64)>,
+    last_progress: Instant,
+    /// The time of the first bytes within TLS.
+    pub(super) secured: Option<Instant>,
 }
 
 impl Connection {
@@ -61,6 +66,7 @@ impl Connection {
     /// Tells the connection that its transport has received bytes which it cannot pass on yet, such as a part of a TLS record.
     pub fn received_part(&mut self, now: Instant) {
         self.note_input(now);
+        self.liveness.last_progress = now;
         self.show_life(now);
     }
 
@@ -79,6 +85,19 @@ impl Connection {
             _ => {}
         }
         self.liveness.silent_since = Some((now, self.traffic.frames_out));
+    }
+
+    /// A read of exactly a PING, a PONG or both is taken for those. Another frame of that size is whole too, so nobody waits for its rest.
+    pub(super) fn note_progress(&mut self, count: usize, now: Instant) {
+        if count != PING_LEN && count != 2 * PING_LEN {
+            self.liveness.last_progress = now;
+        }
+    }
+
+    /// The time of the last bytes other than heartbeats, which a node sends even while its disk hangs.
+    #[doc(hidden)]
+    pub fn last_progress(&self) -> Instant {
+        self.liveness.last_progress
     }
 
     /// The time of the last bytes from the peer.

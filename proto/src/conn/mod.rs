@@ -308,6 +308,10 @@ impl Connection {
         if count > 0 {
             self.traffic.bytes_in += count as u64;
             self.note_input(now);
+            self.note_progress(count, now);
+            if self.liveness.secured.is_none() && self.transport.binding().is_some() {
+                self.liveness.secured = Some(now);
+            }
             if self.input.is_within_frame() {
                 self.show_life(now);
             }
@@ -394,7 +398,13 @@ impl Connection {
             }
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
             (Phase::Ready, None) => Some((self.next_ping(), Deadline::Ping)),
-            _ => Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
+            // A stranger must not keep a connection open by sending slowly. A dialler has chosen its peer.
+            // TLS has had a time of its own: with it, both would take three round trips behind a relay that connects at once.
+            _ if self.config.side == Side::Listener => Some((
+                self.liveness.secured.unwrap_or(self.started).plus(HANDSHAKE_TIMEOUT),
+                Deadline::Handshake,
+            )),
+            _ => Some((self.last_received.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }
     }
 

@@ -32,6 +32,16 @@ pub(super) fn evaluate(filter: &Ast, record: &View<'_>) -> (Result<bool, TooCost
     (result, MAX_FILTER_STEPS - evaluation.left)
 }
 
+/// Returns true for several JSON lines in one record, as an upload over HTTP leaves them. A log message that merely quotes one neither begins
+/// with a brace nor ends with a newline.
+#[inline]
+fn has_json_lines(payload: &[u8]) -> bool {
+    let text = || payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload);
+    memchr::memchr_iter(b'\n', payload).any(|at| payload.get(at + 1) == Some(&b'{'))
+        && (text().starts_with(b"{") || payload.ends_with(b"\n"))
+        && !is_json(payload)
+}
+
 struct Evaluation<'f, 'r> {
     filter: &'f Ast,
     record: &'r View<'r>,
@@ -46,25 +56,43 @@ impl<'r> Evaluation<'_, 'r> {
             Node::And(a, b) => self.matches(a)? && self.matches(b)?,
             Node::Or(a, b) => self.matches(a)? || self.matches(b)?,
             Node::Not(a) => !self.matches(a)?,
-            Node::Exists(field) => self.value_of(field, 1)?.is_some(),
+            Node::Exists(field) => self.is_true_of(field, 1, |_, _| true)?,
             Node::IsJson => self.value_of(Field::Payload, 1).map(|_| is_json(self.record.payload))?,
             Node::Compare(field, order, literal) => {
-                self.value_of(field, 1)?.is_some_and(|found| self.compare(found, order, literal))
+                self.is_true_of(field, 1, |this, found| this.compare(found, order, literal))?
             }
             Node::Text(field, test) => {
-                self.value_of(field, passes_of(test))?.is_some_and(|found| self.test(found, test))
+                self.is_true_of(field, passes_of(test), |this, found| this.test(found, test))?
             }
             Node::In(field, from, to) => {
                 let items = &self.filter.nodes[usize::from(from)..usize::from(to)];
-                self.value_of(field, items.len() as u64)?.is_some_and(|found| {
+                self.is_true_of(field, items.len() as u64, |this, found| {
                     items.iter().any(|item| match item {
-                        Node::Item(literal) => self.compare(found, Order::Equal, *literal),
+                        Node::Item(literal) => this.compare(found, Order::Equal, *literal),
                         _ => false,
                     })
-                })
+                })?
             }
             Node::Item(_) => false,
         })
+    }
+
+    /// Evaluates a term. A path has a value in each of several JSON lines, and looking only at the first would miss the others in silence.
+    #[inline]
+    fn is_true_of(
+        &mut self,
+        field: Field,
+        passes: u64,
+        term: impl Fn(&Self, FieldValue<'r>) -> bool,
+    ) -> Result<bool, TooCostly> {
+        if self.value_of(field, passes)?.is_some_and(|found| term(self, found)) {
+            return Ok(true);
+        }
+        let (Field::Json(path), payload) = (field, self.record.payload) else { return Ok(false) };
+        let find = |line| json::find(self.filter, line, &self.filter.steps[path.range()]);
+        let later = || payload.split(|byte| *byte == b'\n').skip(1).filter(|line| line.starts_with(b"{"));
+        Ok(has_json_lines(payload)
+            && later().filter_map(find).any(|found| term(self, FieldValue::Json(found))))
     }
 
     /// The value of `field`. Costs one step, plus the field's length for each of the `passes` that a test may

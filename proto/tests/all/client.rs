@@ -237,6 +237,16 @@ fn a_final_error_is_repeated_until_the_receiver_seeks() {
 }
 
 #[test]
+fn each_step_of_an_attempt_gets_the_time_to_give_up_until_the_attempt_fails() {
+    let (mut reconnect, at) = (Reconnect::new(1), |seconds| NOW.plus(Duration::from_secs(seconds)));
+    reconnect.give_up_after(Duration::from_secs(5), NOW);
+    reconnect.on_connecting(at(4));
+    assert_eq!(reconnect.deadline(), Some(at(9)));
+    reconnect.on_lost(at(8)).unwrap();
+    assert_eq!(reconnect.deadline(), Some(at(5)));
+}
+
+#[test]
 fn a_client_backs_off_and_gives_up_at_its_time_limit() {
     let (mut reconnect, mut now, limit) = (Reconnect::new(1), NOW, Duration::from_secs(60));
     reconnect.give_up_after(limit, now);

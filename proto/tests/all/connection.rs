@@ -690,6 +690,29 @@ fn a_silent_peer_is_pinged_and_then_disconnected() {
 }
 
 #[test]
+fn heartbeats_are_no_progress() {
+    let mut pair = Pair::ready();
+    pair.now = Instant(0).plus(PING_INTERVAL);
+    pair.dialler.handle_timeout(pair.now).unwrap();
+    pair.run();
+    assert_eq!((pair.dialler.last_received(), pair.dialler.last_progress()), (pair.now, Instant(0)));
+}
+
+/// NC-HSK-005
+#[test]
+fn a_slow_handshake_has_its_time_from_the_end_of_tls_at_a_listener_and_from_the_last_byte_at_a_dialler() {
+    let at = |seconds| Instant(0).plus(Duration::from_secs(seconds));
+    for (side, end) in [(Side::Listener, 16), (Side::Dialler, 18)] {
+        let mut connection = connection(side);
+        connection.received_part(at(2));
+        connection.set_transport(netchan_proto::conn::Transport::Tls(Default::default()));
+        feed(&mut connection, &PREFACE[..1], at(6)).unwrap();
+        feed(&mut connection, &PREFACE[1..], at(8)).unwrap();
+        assert_eq!(connection.deadline(), Some((at(end), Deadline::Handshake)));
+    }
+}
+
+#[test]
 fn a_timeout_before_its_time_does_nothing() {
     let mut pair = Pair::ready();
     pair.dialler.handle_timeout(Instant(1)).unwrap();

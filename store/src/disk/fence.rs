@@ -2,37 +2,88 @@
 //!
 //! Each writer puts a random number into a file, and reads it again around each change. This narrows the race to one change, which
 //! is then not acknowledged. It cannot close it.
+//!
+//! The host of a shared folder sees an ordinary disk, where that would only slow each write down. So a writer that finds no such file
+//! looks for it from time to time, and the one that creates it waits for longer than that.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
 use crate::error::is_short_of_space;
 use crate::os;
 
-/// Shared by a disk, its files and its lock. It allows everything until it is raised.
+/// The time for which a writer relies on having found no file.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Shared by a disk, its files and its lock. It allows everything until it is raised or watches.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fence(Arc<RwLock<Option<Owner>>>);
 
 #[derive(Debug)]
 struct Owner {
     path: PathBuf,
-    number: [u8; 8],
+    claim: Claim,
+    /// It stays replaced even if the file is removed, since the other writer has changed the logs.
+    is_replaced: AtomicBool,
+}
+
+#[derive(Debug)]
+enum Claim {
+    /// The file has this number.
+    Number([u8; 8]),
+    /// There is no file. The next look is due so many nanoseconds after `since`.
+    NoFile { since: Instant, due: AtomicU64 },
+}
+
+impl Owner {
+    fn finds_other(&self) -> bool {
+        // Such file systems may show the writes of others only to a new handle.
+        let found = || fs::read(&self.path).ok()?.first_chunk::<8>().copied();
+        match &self.claim {
+            Claim::Number(number) => found().is_some_and(|found| found != *number),
+            Claim::NoFile { since, due } => {
+                let now = since.elapsed();
+                if (now.as_nanos() as u64) < due.load(Ordering::Relaxed) {
+                    return false;
+                }
+                let is_there = found().is_some();
+                if !is_there {
+                    due.store((now + LOOK_INTERVAL).as_nanos() as u64, Ordering::Relaxed);
+                }
+                is_there
+            }
+        }
+    }
+}
+
+/// Not the lock file itself: where locks belong to the process, closing any handle of that releases them.
+fn path_beside(lock_file: &Path) -> PathBuf {
+    lock_file.with_extension("owner")
 }
 
 impl Fence {
+    /// Returns true if some writer has seen this directory as a shared folder.
+    pub(super) fn was_raised(lock_file: &Path) -> bool {
+        path_beside(lock_file).exists()
+    }
+
     pub(super) fn raise(&self, lock_file: &Path) -> io::Result<()> {
-        // Not the lock file itself: where locks belong to the process, closing any handle of that releases them.
-        let path = lock_file.with_extension("owner");
+        let (path, is_new) = (path_beside(lock_file), !Fence::was_raised(lock_file));
         let number = RandomState::new().hash_one(std::process::id()).to_le_bytes();
         let file = os::file_options().write(true).create(true).truncate(false).open(&path);
         let raised = file.and_then(|mut file| {
             file.write_all(&number)?;
-            self.set(Some(Owner { path, number }));
+            self.set(lock_file, Claim::Number(number));
             os::sync_data(&file)
         });
+        if is_new {
+            std::thread::sleep(2 * LOOK_INTERVAL);
+        }
         match raised {
             // A full disk must open all the same, so that channels can be deleted.
             Err(error) if is_short_of_space(&error) => Ok(()),
@@ -40,26 +91,53 @@ impl Fence {
         }
     }
 
-    pub(super) fn lower(&self) {
-        self.set(None);
+    /// Fails changes once another writer has raised a fence.
+    pub(super) fn watch(&self, lock_file: &Path) {
+        self.set(lock_file, Claim::NoFile { since: Instant::now(), due: AtomicU64::new(0) });
     }
 
-    fn set(&self, owner: Option<Owner>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = owner;
+    pub(super) fn lower(&self) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    fn set(&self, lock_file: &Path, claim: Claim) {
+        let owner = Owner { path: path_beside(lock_file), claim, is_replaced: AtomicBool::new(false) };
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(owner);
     }
 
     /// Fails if another writer has come since.
     pub(super) fn check(&self) -> io::Result<()> {
-        // Such file systems may show the writes of others only to a new handle.
-        let is_replaced = |owner: &Owner| {
-            fs::read(&owner.path).is_ok_and(|found| found.first_chunk().is_some_and(|it| *it != owner.number))
+        let owner = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(owner) =
+            owner.as_ref().filter(|it| it.is_replaced.load(Ordering::Relaxed) || it.finds_other())
+        else {
+            return Ok(());
         };
-        if self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(is_replaced) {
-            return Err(io::Error::other(
-                "another program has opened the data directory, because locks do not work on its file system; restart this one, \
-                 and use a local disk or a named volume",
-            ));
-        }
-        Ok(())
+        owner.is_replaced.store(true, Ordering::Relaxed);
+        Err(io::Error::other(
+            "another program has opened the data directory, because locks do not work on its file system; restart this one, \
+             and use a local disk or a named volume",
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // NC-DSK-137
+    #[test]
+    fn the_last_writer_stops_all_others_also_one_that_has_found_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = dir.path().join("LOCK");
+        let [host, guest, next] = [(); 3].map(|()| Fence::default());
+        host.watch(&lock);
+        assert!(host.check().is_ok() && !Fence::was_raised(&lock));
+        guest.raise(&lock).unwrap();
+        assert!(host.check().is_err() && guest.check().is_ok() && Fence::was_raised(&lock));
+        next.raise(&lock).unwrap();
+        assert!(guest.check().is_err() && next.check().is_ok());
+        fs::remove_file(path_beside(&lock)).unwrap();
+        assert!(host.check().is_err() && guest.check().is_err());
     }
 }

@@ -107,6 +107,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn is_read_only(&self) -> bool {
         false
     }
+    /// Fails if another program has taken the directory although this one has its lock.
+    #[doc(hidden)]
+    fn check_owner(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// The length that no file can exceed, as a limit of this process says. `None` without a limit.
     fn max_file_len(&self) -> Option<u64> {
         None

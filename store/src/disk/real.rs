@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::fence::Fence;
 use super::handles::Handles;
@@ -21,6 +21,8 @@ pub struct RealDisk {
     root: PathBuf,
     handles: Handles,
     fence: Fence,
+    /// See [`only_for_reading`](Self::only_for_reading). It is set once the lock was left alone.
+    onlooker: Option<Arc<OnceLock<()>>>,
 }
 
 impl fmt::Debug for RealDisk {
@@ -52,7 +54,14 @@ impl RealDisk {
             Err(_) if root.as_ref().is_dir() => std::path::absolute(root)?,
             root => root?,
         };
-        Ok(RealDisk { handles: Handles::of(&root), fence: Fence::default(), root })
+        Ok(RealDisk { handles: Handles::of(&root), fence: Fence::default(), onlooker: None, root })
+    }
+
+    /// For a program that changes nothing. Where its lock could stop a writer that it cannot see, it takes none, and the disk is read-only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_for_reading(self) -> RealDisk {
+        RealDisk { onlooker: Some(Arc::default()), ..self }
     }
 
     /// The data directory.
@@ -137,7 +146,11 @@ impl Disk for RealDisk {
     }
 
     fn is_read_only(&self) -> bool {
-        os::is_read_only(&self.root)
+        self.onlooker.as_ref().is_some_and(|it| it.get().is_some()) || os::is_read_only(&self.root)
+    }
+
+    fn check_owner(&self) -> io::Result<()> {
+        self.fence.check()
     }
 
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
@@ -163,17 +176,25 @@ impl Disk for RealDisk {
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(error),
         }
-        let mut twin = None;
-        if !is_read_only {
-            twin = File::open(&path).ok().filter(|twin| twin.try_lock().is_ok());
-            if twin.is_some() || os::is_shared_volume(&self.root) {
-                if os::is_served(&self.root) {
-                    return Ok(None);
-                }
-                self.fence.raise(&path)?;
+        let twin = File::open(&path).ok().filter(|twin| !is_read_only && twin.try_lock().is_ok());
+        let is_shared = twin.is_some() || os::is_shared_volume(&self.root) || Fence::was_raised(&path);
+        let lock = Box::new(RealLock { file, dir, _twin: twin, fence: self.fence.clone() });
+        match &self.onlooker {
+            _ if is_read_only => {}
+            _ if !is_shared => self.fence.watch(&path),
+            _ if os::is_served(&self.root) => return Ok(None),
+            Some(onlooker) => {
+                onlooker.get_or_init(|| ());
+                return Ok(Some(Box::new(RealLock {
+                    file: None,
+                    dir: None,
+                    _twin: None,
+                    fence: Fence::default(),
+                })));
             }
+            None => self.fence.raise(&path)?,
         }
-        Ok(Some(Box::new(RealLock { file, dir, _twin: twin, fence: self.fence.clone() })))
+        Ok(Some(lock))
     }
 }
 

@@ -124,6 +124,10 @@ impl Disk for LinkedDisk {
         self.disk.is_read_only()
     }
 
+    fn check_owner(&self) -> io::Result<()> {
+        self.disk.check_owner()
+    }
+
     fn max_file_len(&self) -> Option<u64> {
         self.disk.max_file_len()
     }

@@ -97,10 +97,15 @@ pub(crate) fn lockable_dir(path: &Path) -> io::Result<Option<File>> {
 /// Returns true unless the file system is known to be this kernel's alone. Others may pass a lock on to nobody.
 #[cfg(target_os = "linux")]
 pub(crate) fn is_shared_volume(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|stat| !is_local(&stat))
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn is_local(stat: &rustix::fs::StatFs) -> bool {
     // ext2 to ext4, XFS, btrfs, tmpfs, overlayfs, ZFS and F2FS.
     const LOCAL: [u32; 7] =
         [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010];
-    rustix::fs::statfs(dir).is_ok_and(|stat| !LOCAL.contains(&(stat.f_type as u32)))
+    LOCAL.contains(&(stat.f_type as u32))
 }
 
 #[cfg(not(target_os = "linux"))]

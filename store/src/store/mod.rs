@@ -232,6 +232,18 @@ impl Store {
         Ok(store)
     }
 
+    /// Returns true if its disk can only be read.
+    #[doc(hidden)]
+    pub fn is_read_only(&self) -> bool {
+        self.0.env.is_read_only
+    }
+
+    /// Fails if another program has taken the directory, as it can on a shared folder. This store then changes nothing any more. Blocks.
+    #[doc(hidden)]
+    pub fn check_owner(&self) -> std::io::Result<()> {
+        self.0.env.disk.check_owner()
+    }
+
     /// The node's identity, which was created when the directory was first opened.
     pub fn node_id(&self) -> NodeId {
         self.0.node

@@ -15,7 +15,7 @@ use crate::terminal::events::print_missing;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
-/// The time that a node gets to answer, unless `--wait` is longer, or missing beside `--follow`.
+/// The time for which a hub may refuse connections, unless `--wait` is longer, or missing beside `--follow`.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use netchan::unless_silent;
 use netchan::{BucketStatus, ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
 use netchan_formats::time;
+use netchan_proto::limits::PEER_TIMEOUT;
 use netchan_store::ClusterFile;
-use tokio::time::error::Elapsed;
-use tokio::time::timeout;
 
 use super::{Finding, bucket, tables};
 use crate::args::{self, Home};
@@ -17,7 +17,7 @@ use crate::connect::via::CommandSocket;
 use crate::settings::Settled;
 
 /// Time for an answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Clocks that differ by more than this, beyond the time of the request, are reported.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(1);
 
@@ -47,8 +47,8 @@ pub(crate) async fn check_local(
         let members = node.list_members("").await.unwrap_or_default();
         Ok((ask(node, "").await?, members))
     };
-    match timeout(TIMEOUT, asked).await {
-        Ok(Ok((answer, members))) => {
+    match unless_silent(Some(LOCAL_TIMEOUT), asked).await {
+        Some(Ok((answer, members))) => {
             let what = format!("{name} serves {} and answers in {:.1?}", dir.display(), answer.took);
             all.push(Finding::ok("node", what));
             all.extend(check_members(&members));
@@ -59,7 +59,7 @@ pub(crate) async fn check_local(
         }
         other => {
             let why = other.map_or_else(
-                |_| format!("no answer within {TIMEOUT:?}"),
+                || format!("no answer within {LOCAL_TIMEOUT:?}"),
                 |answer| error_text(answer.map(|(answer, _)| answer)),
             );
             let what = format!("{name} uses {} but does not answer ({why})", dir.display());
@@ -192,7 +192,7 @@ impl RemoteNode {
             Connection::Address(..) => self.name.clone(),
             Connection::Command(command) => format!("{} (via {command})", self.name),
         };
-        let answer = timeout(TIMEOUT, asked).await;
+        let answer = unless_silent(None, asked).await;
         let bucket = answer.iter().flatten().find_map(|answer| answer.bucket.as_ref());
         let bucket = bucket.map(|status| bucket::check(&name, status));
         let tables: Vec<_> = answer
@@ -205,13 +205,13 @@ impl RemoteNode {
         all.extend(tables);
     }
 
-    fn judge(&self, name: &str, answer: Result<Result<Answer>, Elapsed>) -> Finding {
+    fn judge(&self, name: &str, answer: Option<Result<Answer>>) -> Finding {
         match answer {
-            Err(_) => {
+            None => {
                 let help = "check the address, and firewalls on the way";
-                Finding::problem("place", format!("{name}: no answer within {TIMEOUT:?}"), help)
+                Finding::problem("place", format!("{name}: no answer within {PEER_TIMEOUT:?}"), help)
             }
-            Ok(Err(error)) => {
+            Some(Err(error)) => {
                 let kind = error.downcast_ref::<netchan::Error>().map(netchan::Error::kind);
                 if kind == Some(ErrorKind::Permission) {
                     return Finding::ok(
@@ -237,7 +237,7 @@ impl RemoteNode {
                 };
                 Finding::problem("place", format!("{name}: {why}"), help)
             }
-            Ok(Ok(answer)) => answer.finding(name),
+            Some(Ok(answer)) => answer.finding(name),
         }
     }
 }

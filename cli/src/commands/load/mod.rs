@@ -7,8 +7,8 @@ mod lock;
 mod report;
 
 use std::cell::Cell;
-use std::future::pending;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use self::report::Report;
 use crate::args;
 use crate::connect::existing;
-use crate::connect::timeout::{ConnectTimeout, Seen, no_answer};
+use crate::connect::timeout::{ConnectTimeout, Seen, answered};
 use crate::exit::Exit;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
@@ -176,15 +176,17 @@ impl Loading<'_> {
                 event => self.exit = self.exit.max(print(event, &mut self.report, target, status)),
             }
         });
-        let silence = async {
-            let error = no_answer(target, wait.filter(|_| !all)).await;
-            if has_answered.get() { pending().await } else { error }
+        let loading = async {
+            let mut run = pin!(limit.limit_waits_of(run, &mut seen, status));
+            match answered(target, wait.filter(|_| !all), &mut run).await {
+                Err(_) if has_answered.get() => run.await,
+                loaded => loaded?,
+            }
         };
         let loaded = tokio::select! {
             biased;
             exit = self.stop.wait() => bail!(Stopped(exit)),
-            loaded = limit.limit_waits_of(run, &mut seen, status) => loaded?,
-            error = silence => return Err(error),
+            loaded = loading => loaded?,
         };
         if limit.is_connected() {
             limit.report_connected(status);

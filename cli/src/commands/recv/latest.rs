@@ -122,7 +122,12 @@ pub(super) async fn mention(
             let has_json_term =
                 names.terms().iter().any(|term| matches!(term.field, Field::Json(_)) && !term.is_negated);
             if hints.is_empty() && has_json_term && !latest.iter().any(|(_, record)| is_json(record)) {
-                hints.push("the latest records are not JSON, so that they have no json.FIELD: `payload contains` searches lines".into());
+                let has_lines = record.payload.starts_with(b"{")
+                    && memchr::memmem::find(&record.payload, b"\n{").is_some();
+                hints.push(match has_lines {
+                    true => "the latest record has several JSON lines, and is received whole if any of them matches: a channel of the type application/json stores each as a record".into(),
+                    false => "the latest records are not JSON, so that they have no json.FIELD: `payload contains` searches lines".into(),
+                });
             }
         }
         let is_earlier = !seen.insert(channel);

@@ -37,7 +37,7 @@ use self::last::Bound;
 use self::receiving::Receiving;
 use crate::args::{self, From};
 use crate::connect::members::Found;
-use crate::connect::timeout::{ConnectTimeout, no_answer};
+use crate::connect::timeout::{ConnectTimeout, answered};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
 use crate::output::closed::{is_output_closed, reader_gone, stdout};
@@ -477,10 +477,9 @@ async fn open(
         }
         _ => None,
     };
-    let wider = source::with_losses(args).from(start);
+    let (wider, wait) = (source::with_losses(args).from(start), args.wait.filter(|_| !args.all));
     tokio::select! {
-        source = Source::open(node, &wider, start_at) => Ok((source?, bound)),
-        error = no_answer(&args.target, args.wait.filter(|_| !args.all)) => Err(error),
+        source = answered(&args.target, wait, Source::open(node, &wider, start_at)) => Ok((source??, bound)),
         error = timeout.expired(status) => Err(error),
     }
 }

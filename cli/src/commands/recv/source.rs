@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{Event, Node, Partitions, Pattern, Position, Start, Target, Timestamp, parse_pattern};
+use netchan::{
+    Event, Node, Partitions, Pattern, Position, Start, Target, Timestamp, parse_pattern, unless_silent,
+};
 use netchan_formats::time;
 use netchan_pipeline::{Selection, Source};
+use netchan_proto::limits::PEER_TIMEOUT;
 use tokio::time::{Instant, timeout};
 
 use crate::args;
-use crate::connect::timeout::{ConnectTimeout, no_answer};
+use crate::connect::timeout::{ConnectTimeout, answered};
 use crate::connect::via;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
 
 /// How long to wait for the number of records, which only a progress bar needs.
 const INFO_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long the node may take to store the cursor of a missing channel.
-const CURSOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How much the clock of another machine may be ahead of this one.
 const CLOCK_SKEW: Duration = Duration::from_secs(300);
@@ -99,9 +99,9 @@ pub(super) async fn check_partitions(node: &Node, args: &args::Recv) -> Result<(
     if args.partitions.is_empty() || !args.can_ask() {
         return Ok(());
     }
-    match timeout(INFO_TIMEOUT, node.info(channel)).await {
-        Ok(Ok(_)) => bail!("{channel} has no partitions: leave out --partition"),
-        Ok(Err(error)) => {
+    match unless_silent(args.wait.map(|wait| wait.max(INFO_TIMEOUT)), node.info(channel)).await {
+        Some(Ok(_)) => bail!("{channel} has no partitions: leave out --partition"),
+        Some(Err(error)) => {
             if let Some(count) = error.partitions().map(Partitions::get)
                 && let Some(number) = args.partitions.iter().find(|number| **number >= count)
             {
@@ -110,7 +110,7 @@ pub(super) async fn check_partitions(node: &Node, args: &args::Recv) -> Result<(
             Ok(())
         }
         // Receiving waits for the node, or says why it cannot be reached.
-        Err(_) => Ok(()),
+        None => Ok(()),
     }
 }
 
@@ -139,12 +139,12 @@ pub(super) async fn keep_start(node: &Node, args: &args::Recv, status: Status) {
     let stored = async {
         // Any name that matches a pattern stands for it (NC-PAT-028).
         let target = args.target.replace("@*", "@0").replace('*', "_");
-        let args = args::Recv { target, wait: Some(CURSOR_TIMEOUT), ..args.clone() };
+        let args = args::Recv { target, wait: Some(PEER_TIMEOUT), ..args.clone() };
         let mut receiver = Source::open(node, &selection(&args).from(Start::Earliest), None).await.ok()?;
         while !matches!(receiver.next_event().await?, Event::Waiting | Event::Opened { .. }) {}
         Some(())
     };
-    if !matches!(timeout(CURSOR_TIMEOUT, stored).await, Ok(Some(()))) {
+    if unless_silent(None, stored).await.flatten().is_none() {
         status.warn(format_args!(
             "{}: the cursor {cursor} could not be stored; add --from earliest to the next run",
             args.target
@@ -167,10 +167,8 @@ pub(super) async fn wait_for_match(
     latest.trailing_cursor = None;
     let mut was_empty = false;
     loop {
-        let mut receiver = tokio::select! {
-            receiver = Source::open(node, &latest, None) => receiver?,
-            error = no_answer(&args.target, args.wait.filter(|_| !args.all)) => return Err(error),
-        };
+        let opening = Source::open(node, &latest, None);
+        let mut receiver = answered(&args.target, args.wait.filter(|_| !args.all), opening).await??;
         if !receiver.positions().is_empty() {
             return Ok(was_empty);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use netchan::{Event, LogId, Sender};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{SetOnce, mpsc, watch};
 
 /// Events that wait to be handled. More wait in their connections.
 const MAX_EVENTS: usize = 16;
@@ -20,6 +20,7 @@ pub(super) struct Connections {
     events: mpsc::Sender<Numbered>,
     lost: watch::Receiver<Option<usize>>,
     log: watch::Sender<Option<LogId>>,
+    has_failed: Arc<SetOnce<()>>,
 }
 
 /// The events that stand for all connections: those of one that is lost, or else those of the first.
@@ -37,7 +38,13 @@ impl Connections {
         let (events, all) = mpsc::channel(MAX_EVENTS);
         let (lost, seen) = watch::channel(None);
         (
-            Connections { count: Arc::default(), events, lost: seen, log: watch::Sender::default() },
+            Connections {
+                count: Arc::default(),
+                events,
+                lost: seen,
+                log: watch::Sender::default(),
+                has_failed: Arc::default(),
+            },
             Events { all, lost, passed_over: None },
         )
     }
@@ -52,16 +59,24 @@ impl Connections {
         *self.log.subscribe().wait_for(Option::is_some).await.ok()?
     }
 
+    /// Waits until a connection is lost or cannot be made. Cancel safe.
+    pub(super) async fn first_failure(&self) {
+        self.has_failed.wait().await;
+    }
+
     /// Takes the events of a sender, if it has a connection, until it ends.
     pub(super) fn add(&self, sender: &Sender) {
         let Some(publisher) = sender.publisher() else { return };
         let (events, all, opened) = (publisher.events(), self.events.clone(), self.log.clone());
+        let has_failed = Arc::clone(&self.has_failed);
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             loop {
                 let event = poll_fn(|cx| events.poll_next(cx)).await;
-                if let Some(Event::Opened { log, .. }) = event {
-                    opened.send_replace(Some(log));
+                match event {
+                    Some(Event::Opened { log, .. }) => _ = opened.send_replace(Some(log)),
+                    Some(Event::Lost { .. }) | None => _ = has_failed.set(()),
+                    Some(_) => {}
                 }
                 let is_last = event.is_none();
                 if all.send((number, event)).await.is_err() || is_last {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use netchan_tail::Options;
 use netchan_tail::once::{SentBefore, sent_before};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::sender::{Channel, ChannelSender};
 use crate::terminal::status::Status;
@@ -14,8 +14,10 @@ use crate::terminal::status::Status;
 /// Files of a plain `send` that are looked up in the journals, and that get one.
 pub(super) const MAX_FILES: usize = 256;
 
-/// The time that the node has to say that the channel is another one.
+/// The least time that the node has to say that the channel is another one. It may just be starting.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// The most time. Each step of an attempt has a limit, but a search for the channel has none.
+const SEARCH_TIME: Duration = Duration::from_secs(60);
 
 /// Waits for the node only if a file was sent before.
 ///
@@ -30,11 +32,15 @@ pub(super) async fn check(
 ) -> Result<()> {
     let (target, mut found) = (channel.target, sent_before(options, &files[..files.len().min(MAX_FILES)]));
     found.retain(|it| it.channel.is_none() || channel.args.partitions.is_none());
-    if !found.is_empty()
-        && let Ok(id) = timeout(ANSWER_TIME, channel.id(sender)).await
-    {
-        let id = id?;
-        found.retain(|it| it.channel.is_none_or(|before| before == id));
+    if !found.is_empty() {
+        tokio::select! {
+            id = channel.id(sender) => {
+                let id = id?;
+                found.retain(|it| it.channel.is_none_or(|before| before == id));
+            }
+            _ = async { tokio::join!(sleep(ANSWER_TIME), channel.connections.first_failure()) } => {}
+            () = sleep(SEARCH_TIME) => {}
+        }
     }
     if let Some(SentBefore { file, .. }) = found.iter().find(|it| it.was_followed) {
         bail!(

@@ -24,6 +24,7 @@ use self::sample::Sample;
 use self::screen::Screen;
 use crate::args;
 use crate::exit::Exit;
+use crate::stop::Stop;
 use crate::terminal::status;
 
 mod draw;
@@ -69,7 +70,7 @@ async fn answer(polling: &mut Option<Polling<'_>>) -> Result<Sample, Failed> {
 
 /// Polls the node, handles keys and draws, until the user quits.
 async fn live(mut model: Model, poller: &Poller, theme: Theme) -> Result<Exit> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut stop = Stop::listen()?;
     let (mut hang_up, mut go_on) =
         (signal(SignalKind::hangup())?, signal(SignalKind::from_raw(screen::CONTINUES))?);
     let _muted = status::mute();
@@ -113,8 +114,7 @@ async fn live(mut model: Model, poller: &Poller, theme: Theme) -> Result<Exit> {
                 // The terminal was closed.
                 None => return Ok(Exit::Terminated),
             },
-            _ = interrupt.recv() => Outcome::Interrupt,
-            _ = terminate.recv() => return Ok(Exit::Terminated),
+            exit = stop.wait() => return Ok(exit),
             _ = hang_up.recv() => return Ok(Exit::Terminated),
             _ = go_on.recv() => {
                 screen.resume()?;

@@ -5,15 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use netchan::{Error, ErrorKind, GroupInfo, Node};
-use tokio::time::timeout;
+use netchan::{Error, ErrorKind, GroupInfo, Node, unless_silent};
+use netchan_proto::limits::PEER_TIMEOUT;
 
 use super::sample::Sample;
 use crate::args;
 use crate::connect::existing::is_data_dir;
-
-/// The shortest timeout of a poll.
-const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Polls a node.
 pub(crate) struct Poller {
@@ -93,7 +90,7 @@ impl Poller {
 
     /// Gets a sample.
     pub(crate) async fn poll(&self, interval: Duration) -> Result<Sample, Failed> {
-        let limit = MIN_TIMEOUT.max(interval * 2);
+        let limit = PEER_TIMEOUT.max(interval * 2);
         let channels = if self.address.is_empty() {
             self.prefix.clone()
         } else {
@@ -122,8 +119,8 @@ impl Poller {
                 lists => lists.map(|lists| (node, bucket, lists)),
             }
         };
-        let late = |_| Error::new(ErrorKind::Busy, format!("{}: no answer within {limit:?}", self.place));
-        let answers = timeout(limit, asked).await.map_err(late)?;
+        let late = || Error::new(ErrorKind::Busy, format!("{}: no answer within {limit:?}", self.place));
+        let answers = unless_silent(Some(limit), asked).await.ok_or_else(late)?;
         let (node, bucket, (channels, mut readers, mut groups, mut cursors)) =
             answers.map_err(|error| self.failed(error))?;
         readers.readers.retain(|reader| reader.channel.as_str().starts_with(&self.prefix));

@@ -26,6 +26,7 @@ use super::guard::Guard;
 use super::processes::{Killer, MARK, Processes, kill};
 use super::serial::STDERR;
 use crate::output::exec::{CommandExit, environment, shell};
+use crate::stop::{SIGNAL_DELAY, Stop};
 use crate::terminal::status;
 use crate::terminal::units::{age, bytes};
 
@@ -54,6 +55,7 @@ pub(super) struct JobCommand {
     no_retry: Vec<u8>,
     guard: Guard,
     killer: Arc<Killer>,
+    stop: Stop,
 }
 
 /// How an attempt ended.
@@ -66,12 +68,14 @@ pub(super) enum Attempt {
     Rejected(String),
     /// The command was killed, since another worker may get the job.
     Lost,
+    /// The signal that stops the worker has ended the command too.
+    Interrupted,
 }
 
 impl JobCommand {
     /// # Errors
     /// There is no such program. A job would only use up its attempts.
-    pub(super) fn new(args: &crate::args::Work) -> Result<JobCommand> {
+    pub(super) fn new(args: &crate::args::Work, stop: Stop) -> Result<JobCommand> {
         if let Some(program) = args.command.first().filter(|program| !can_run(program)) {
             let program = program.to_string_lossy();
             match program.contains(char::is_whitespace) {
@@ -93,6 +97,7 @@ impl JobCommand {
             no_retry,
             guard,
             killer: Arc::default(),
+            stop,
         })
     }
 
@@ -165,11 +170,21 @@ impl JobCommand {
         let exit = CommandExit(exit?);
         Ok(if exit.is_success() {
             result(stdout)?.map_or_else(Attempt::Failed, Attempt::Done)
+        } else if self.is_interrupted(exit).await {
+            Attempt::Interrupted
         } else if self.no_retry.iter().any(|code| exit.0.code() == Some((*code).into())) {
             Attempt::Rejected(format!("the command {exit}"))
         } else {
             Attempt::Failed(format!("the command {exit}"))
         })
+    }
+
+    /// The exit code does not tell: a command may handle the signal, and one may stop its worker and itself. Only the guard's signal does.
+    async fn is_interrupted(&self, exit: CommandExit) -> bool {
+        if self.stop.asked().is_some() || exit.is_by_signal() {
+            sleep(SIGNAL_DELAY).await;
+        }
+        self.guard.was_signalled() && self.stop.asked_soon().await.is_some()
     }
 
     /// Tells the node and the guard again and again that the job is worked on.

@@ -9,12 +9,14 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use super::processes::{Processes, kill, parse_id};
+use super::processes::{Processes, is_signalled, kill, parse_id};
+use crate::output::exec::CommandExit;
 
 /// The guard's name. It differs from the program's, so that `pkill netchan` spares it.
 const NAME: &str = "job-guard";
@@ -26,12 +28,14 @@ const START_TIME: Duration = Duration::from_millis(50);
 pub(super) struct Guard {
     child: Mutex<Child>,
     patience: Duration,
+    /// An earlier guard has ended by a signal to stop.
+    was_signalled: AtomicBool,
 }
 
 impl Guard {
     /// Starts a guard that also kills the commands if it hears nothing for the time of its `patience`.
     pub(super) fn start(patience: Duration) -> io::Result<Guard> {
-        Ok(Guard { child: Mutex::new(spawn(patience)?), patience })
+        Ok(Guard { child: Mutex::new(spawn(patience)?), patience, was_signalled: AtomicBool::new(false) })
     }
 
     pub(super) fn watch(&self, job: Processes) -> io::Result<()> {
@@ -43,13 +47,21 @@ impl Guard {
         let _ = self.tell(&format!("- {}\n", job.mark));
     }
 
+    /// Returns true if it has got SIGTERM or SIGINT. It has a process group of its own, so that signal went to all processes, as from systemd.
+    pub(super) fn was_signalled(&self) -> bool {
+        let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
+        self.was_signalled.load(Ordering::Relaxed)
+            || is_signalled(child.id())
+            || matches!(child.try_wait(), Ok(Some(exit)) if CommandExit(exit).is_by_signal())
+    }
+
     /// Replaces a guard that was killed. The new one learns of each job by its next sign of life.
     fn tell(&self, line: &str) -> io::Result<()> {
         let write =
             |child: &Child| child.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes());
         let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
         write(&child).or_else(|_| {
-            child.wait()?;
+            self.was_signalled.fetch_or(CommandExit(child.wait()?).is_by_signal(), Ordering::Relaxed);
             *child = spawn(self.patience)?;
             write(&child)
         })

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ErrorKind, Event, Job, Node, Pattern, Target, Worker, parse_pattern};
+use netchan::{ErrorKind, Event, Job, Node, Pattern, Stopper, Target, Worker, parse_pattern};
 use netchan_proto::groups::UNSTORED;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -25,7 +25,7 @@ use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
-use crate::stop::Stop;
+use crate::stop::{Hangup, Stop};
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
@@ -38,7 +38,10 @@ const LOOK_PAUSE: Duration = Duration::from_millis(200);
 const MAX_GROWTH: u32 = 60;
 
 pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
-    let command = JobCommand::new(&args)?;
+    let (mut stop, mut stop_now) = Stop::listen_twice()?;
+    // A terminal that is closed then stops the worker gently too.
+    let _hangup = Hangup::listen(true)?;
+    let command = JobCommand::new(&args, stop.clone())?;
     let channel = args.target.strip_suffix("@*").unwrap_or(&args.target);
     let target: Option<Target> = (!Pattern::is_meant(channel)).then(|| channel.parse()).transpose()?;
     let remote = match &target {
@@ -46,7 +49,6 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
         None => parse_pattern(&args.target)?.0,
     };
     let target = target.filter(|_| !args.all);
-    let (mut stop, mut stop_now) = Stop::listen_twice()?;
     let node = match remote {
         Some(_) => args.home.away()?,
         None => args.home.here_or_in(&args.cluster)?,
@@ -71,9 +73,15 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     if Pattern::is_meant(channel) && remote.is_none() && args.cluster.is_given() && !args.all {
         status.tell("a pattern selects channels of one node: --all takes the jobs of the whole cluster");
     }
-    let working = Working { command, target: args.target.clone(), retries: args.retries, status };
-    let exit =
-        working.run(open(&node, &args).await?, args.jobs.into(), outage, &mut stop, &mut stop_now).await;
+    let worker = open(&node, &args).await?;
+    let working = Working {
+        command,
+        stopper: worker.stopper(),
+        target: args.target.clone(),
+        retries: args.retries,
+        status,
+    };
+    let exit = working.run(worker, args.jobs.into(), outage, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
     exit.map_err(|error| advice::explain(error, &args.target))
 }
@@ -172,6 +180,7 @@ const SMALL_RESULT: usize = 64 << 10;
 #[derive(Debug)]
 struct Working {
     command: JobCommand,
+    stopper: Stopper,
     /// As the user named it.
     target: String,
     retries: u32,
@@ -246,6 +255,7 @@ impl Working {
         let finished = tokio::select! {
             finished = finished => finished,
             exit = stop_now.wait() => {
+                // Each task kills its command, and then drops its job, which goes back without losing an attempt.
                 running.shutdown().await;
                 return Ok(exit);
             }
@@ -282,8 +292,8 @@ impl Working {
         }
     }
 
-    /// Runs the command, and answers the job. Returns whether it is done.
-    async fn work_on(&self, job: Job, slot: OwnedSemaphorePermit) -> bool {
+    /// Runs the command, and answers the job. Returns whether it is done, or `None` if the attempt does not count.
+    async fn work_on(&self, job: Job, slot: OwnedSemaphorePermit) -> Option<bool> {
         let name = &job.channel().clone();
         let place = job.holder().map(|holder| format!(" on {holder}")).unwrap_or_default();
         let attempt = job.attempt();
@@ -325,20 +335,28 @@ impl Working {
             Attempt::Rejected(reason) => {
                 job.reject(&reason);
                 self.warn(death(&reason)).await;
-                return false;
+                return Some(false);
+            }
+            Attempt::Interrupted => {
+                // A job that is dropped after this loses no attempt.
+                self.stopper.stop();
+                drop(job);
+                let what = "the stop has ended its command, and it goes back to the queue";
+                self.warn(("interrupted", format!("{name}{place}: {which}: {what}"))).await;
+                return None;
             }
             Attempt::Lost => {
                 // The job is not at fault, and the node may be away for long.
                 drop(job.later(Duration::ZERO));
                 let what = "the lease or the contact to the node was lost, and the command was killed";
                 self.warn(("lost job", format!("{name}{place}: {which}: {what}"))).await;
-                return false;
+                return Some(false);
             }
         };
         if let Err(error) = &answered {
             self.warn(("lost job", format!("{which}: {error}"))).await;
         }
-        is_done && answered.is_ok()
+        Some(is_done && answered.is_ok())
     }
 
     async fn warn(&self, (kind, text): (&'static str, String)) {
@@ -348,7 +366,8 @@ impl Working {
 }
 
 impl Counts {
-    fn add(&mut self, is_done: bool) {
-        *if is_done { &mut self.done } else { &mut self.failed } += 1;
+    fn add(&mut self, is_done: Option<bool>) {
+        self.done += u64::from(is_done == Some(true));
+        self.failed += u64::from(is_done == Some(false));
     }
 }

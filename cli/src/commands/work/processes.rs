@@ -50,6 +50,14 @@ pub(super) fn parse_id(text: &str) -> Option<Pid> {
     Pid::from_raw(text.parse().ok().filter(|id| *id > 1)?)
 }
 
+/// Returns true if SIGINT or SIGTERM is about to end this process. Unlike its exit code, that shows as soon as the signal is sent.
+pub(super) fn is_signalled(id: u32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
+    let pending =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("ShdPnd:")?.trim(), 16).ok());
+    [Signal::INT, Signal::TERM].iter().any(|signal| pending.unwrap_or(0) >> (signal.as_raw() - 1) & 1 == 1)
+}
+
 /// The running processes of these jobs. `None` without `/proc`.
 fn find(jobs: &[Processes]) -> Option<Vec<Process>> {
     let ids = fs::read_dir("/proc").ok()?.filter_map(|entry| parse_id(entry.ok()?.file_name().to_str()?));

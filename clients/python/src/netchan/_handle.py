@@ -1,11 +1,13 @@
 """The base of all classes of both front ends: a session, and the node that it talks to."""
 
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
 from typing import Generic, Literal, TypeAlias, TypeVar
 
 from . import _process
 from ._endpoint import Endpoint
+from .core.connection import HANDSHAKE_TIMEOUT
 from .core.session import Session
 from .errors import Closed, Timeout
 
@@ -43,6 +45,15 @@ class Handle(Generic[S]):
         if self._session.error and not self._error_reported:
             self._check()
         return self._session.finished
+
+    def _open_timeouts(self) -> Iterator[float | None]:
+        """Yield `open_timeout`, and then the time for each step of the handshake that was under way."""
+        yield (timeout := self._endpoint.open_timeout)
+        step_time, attempt = min(timeout or 0, HANDSHAKE_TIMEOUT), self._session.attempts
+        while self._session.attempts == attempt:
+            if (left := self._session.last_step + step_time - time.monotonic()) <= 0:
+                return
+            yield left
 
     def _timeout(self, awaited: str) -> Timeout:
         failure = self._session.failure

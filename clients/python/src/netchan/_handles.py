@@ -1,9 +1,12 @@
 """The parts of the four classes that do not wait, and so are the same in both front ends."""
 
+import asyncio
 import json
 import logging
 import secrets
+import signal
 import time
+import traceback
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any, Literal, Unpack, cast
@@ -136,6 +139,14 @@ class ReceiverBase(Handle[SubscriberSession]):
         return self._session.next_record() or (None if self._session.ended else False)
 
 
+def _is_request_to_stop(error: BaseException) -> bool:
+    """Tell a stop from a job that ends its worker. `sys.exit` is a stop only within a signal handler."""
+    if isinstance(error, SystemExit):
+        handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
+        return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
+    return isinstance(error, KeyboardInterrupt | asyncio.CancelledError)
+
+
 class WorkerBase(Handle[WorkerSession]):
     def __init__(
         self,
@@ -195,7 +206,12 @@ class WorkerBase(Handle[WorkerSession]):
             yield
         except BaseException as error:
             with self._lock:
-                self._session.failed(lease, error)
+                # The signal that stops the worker may have ended a process that the job needs.
+                is_collateral = self._session.ended and not isinstance(error, Reject | Later)
+                if is_collateral or (self._ends_worker(error) and _is_request_to_stop(error)):
+                    self._session.interrupted(lease)
+                else:
+                    self._session.failed(lease, error)
             if self._ends_worker(error):
                 self.stop()
                 raise

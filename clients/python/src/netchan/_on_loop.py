@@ -7,7 +7,7 @@ from typing import Self
 
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
 from ._loop_driver import LoopDriver
-from .errors import Closed, Error
+from .errors import Closed, Error, Timeout
 
 
 # All code of an object runs on one thread here, so it need not take the lock.
@@ -30,11 +30,14 @@ class OnLoop(Handle[S]):
         """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
         self._is_open = True
         try:
-            await self._wait(lambda: self._session.accepted, self._endpoint.open_timeout, "the node")
+            for timeout in self._open_timeouts():
+                with suppress(Timeout):
+                    await self._wait(lambda: self._session.accepted, timeout, "the node")
+                    return self
+            raise self._timeout("the node")
         except BaseException:
             await self._abort()
             raise
-        return self
 
     async def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
         if not self._is_open:
@@ -75,8 +78,6 @@ class OnLoop(Handle[S]):
             return await self.close()
         try:
             with suppress(Error):  # the driver logs the loss
-                await self._wait(
-                    lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements"
-                )
+                await self._wait(lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements")
         finally:
             await self._abort()

@@ -10,7 +10,7 @@ from typing import Self
 from ._endpoint import Endpoint
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
 from ._thread_driver import ThreadDriver
-from .errors import Error
+from .errors import Error, Timeout
 
 _LOCK_TIMEOUT = 10.0
 
@@ -20,7 +20,11 @@ class Threaded(Handle[S]):
         super()._attach(endpoint, session, renew)
         self._drive()
         try:
-            self._wait(lambda: session.accepted, endpoint.open_timeout, "the node")
+            for timeout in self._open_timeouts():
+                with suppress(Timeout):
+                    self._wait(lambda: session.accepted, timeout, "the node")
+                    return
+            raise self._timeout("the node")
         except BaseException:
             self._driver.stop()
             raise
@@ -66,6 +70,6 @@ class Threaded(Handle[S]):
             return self.close()
         try:
             with suppress(Error):  # the driver logs the loss
-                self._wait(lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements")
+                self._wait(lambda: self._session.delivered, INTERRUPT_GRACE, "acknowledgements")
         finally:
             self._driver.stop()

@@ -126,8 +126,8 @@ class Worker(WorkerBase, OnLoop[WorkerSession]):
         """Await `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
 
         The handler returns the job's result or None, or raises an exception to fail the attempt. Cancelling
-        `run` cancels the handlers, and other workers get their jobs. If jobs were deleted, `Gap` is raised
-        at the end.
+        `run` cancels the handlers, and their jobs go back without losing an attempt. If jobs were deleted,
+        `Gap` is raised at the end.
         """
 
         async def work() -> None:

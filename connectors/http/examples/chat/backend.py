@@ -13,7 +13,6 @@ import threading
 import time
 from collections.abc import Iterator
 from http.client import HTTPException
-from http.cookies import SimpleCookie
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.error import HTTPError
@@ -75,8 +74,8 @@ def answer(channel: str, question: str) -> None:
 class Handler(BaseHTTPRequestHandler):
     def channel(self) -> str | None:
         """Your login would stand here. The hash keeps wildcards out of the token."""
-        session = SimpleCookie(self.headers.get("Cookie", "")).get("session")
-        return f"chat/{hashlib.sha256(session.value.encode()).hexdigest()}" if session else None
+        session = re.search(r"(?:^|; *)session=([^;]+)", self.headers.get("Cookie", ""))
+        return f"chat/{hashlib.sha256(session[1].encode()).hexdigest()}" if session else None
 
     def do_GET(self) -> None:
         self.send_response(200)

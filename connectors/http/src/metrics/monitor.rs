@@ -74,7 +74,12 @@ pub(crate) fn health() -> Response {
 }
 
 /// `/ready`: fails unless clients get channels from the node, be it through the program that has the data directory open.
-pub(crate) fn ready(node: Option<&Node>, listens: bool) -> Response {
+pub(crate) async fn ready(node: Option<&Node>, listens: bool) -> Response {
+    if let Some(node) = node
+        && let Err(error) = node.check_directory().await
+    {
+        return plain(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {error}\n"));
+    }
     let why = match node.map(|node| (node.is_holder(), node.own_bucket_status())) {
         None => "the node is starting".to_owned(),
         Some((false, Some(bucket))) => format!("the node's role in its bucket is: {}", bucket.role),

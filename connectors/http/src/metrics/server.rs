@@ -4,7 +4,6 @@
 //! that is never the scraper's, which takes milliseconds.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +22,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::monitor::{Monitor, health, ready};
 use crate::listen;
 use crate::response::{Response, WithHeaders, plain};
+use crate::stall::WriteTimeout;
 
 /// Connections at once.
 const MAX_CONNECTIONS: usize = 64;
@@ -31,9 +31,9 @@ const MAX_HEADER: usize = 8 << 10;
 /// Headers of a request.
 const MAX_HEADERS: usize = 64;
 /// How long a request may take to arrive.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a connection may last.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = netchan_proto::limits::PEER_TIMEOUT;
+/// How long an answer may take to begin. Sending it may take any time while the client reads.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A port for monitoring alone: `/metrics`, `/healthz`, `/ready` and `/channels/NAME`. It asks for no token, and never serves records.
 /// It stops when it is dropped.
@@ -107,7 +107,9 @@ async fn accept(listener: TcpListener, served: Arc<SetOnce<Monitor>>) {
 }
 
 async fn connection(stream: TcpStream, served: Arc<SetOnce<Monitor>>) {
-    let service = service_fn(move |request| respond(request, Arc::clone(&served)));
+    let service = service_fn(move |request| {
+        tokio::time::timeout(ANSWER_TIMEOUT, respond(request, Arc::clone(&served)))
+    });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .keep_alive(false)
@@ -115,25 +117,23 @@ async fn connection(stream: TcpStream, served: Arc<SetOnce<Monitor>>) {
         .max_buf_size(MAX_HEADER.next_multiple_of(8 << 10))
         .max_header_size(MAX_HEADER)
         .max_headers(MAX_HEADERS)
-        .serve_connection(TokioIo::new(stream), service);
-    match tokio::time::timeout(CONNECTION_TIMEOUT, serving).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "a connection for metrics failed"),
-        Err(_) => tracing::debug!("a connection for metrics timed out"),
+        .serve_connection(TokioIo::new(WriteTimeout::new(stream, Arc::default())), service);
+    if let Err(error) = serving.await {
+        tracing::debug!(%error, "a connection for metrics failed");
     }
 }
 
 /// The response to a request, whose body is never read.
-async fn respond<B>(request: Request<B>, served: Arc<SetOnce<Monitor>>) -> Result<Response, Infallible> {
+async fn respond<B>(request: Request<B>, served: Arc<SetOnce<Monitor>>) -> Response {
     let is_read = matches!(request.method(), &Method::GET | &Method::HEAD);
     let node = served.get().map(|monitor| &monitor.node);
-    Ok(match &*percent_decode_str(request.uri().path()).decode_utf8_lossy() {
+    match &*percent_decode_str(request.uri().path()).decode_utf8_lossy() {
         "/metrics" | "/healthz" | "/ready" | "/" if !is_read => {
             plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported\n")
                 .with(ALLOW, "GET, HEAD")
         }
         "/healthz" => health(),
-        "/ready" => ready(node, node.and_then(Node::local_addr).is_some()),
+        "/ready" => ready(node, node.and_then(Node::local_addr).is_some()).await,
         "/metrics" => served.wait().await.metrics(request.headers()).await,
         "/" => plain(StatusCode::OK, "a netchan node; its metrics are at /metrics\n"),
         path => match path.strip_prefix("/channels/").filter(|_| is_read).map(ChannelName::new) {
@@ -141,7 +141,7 @@ async fn respond<B>(request: Request<B>, served: Arc<SetOnce<Monitor>>) -> Resul
             Some(Err(error)) => plain(StatusCode::BAD_REQUEST, format!("{error}\n")),
             None => plain(StatusCode::NOT_FOUND, "not found; the metrics are at /metrics\n"),
         },
-    })
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 // Requests to the node. URLs are relative, because a program can mount the service below a prefix.
 
 const TOKEN_KEY = `netchan token ${location.pathname}`;
-const SNAPSHOT_TIMEOUT_MS = 60_000;
+const SNAPSHOT_SILENCE_MS = 60_000;
 /** The node sends an event at least every 10 seconds. */
 const SILENCE_MS = 30_000;
 
@@ -33,7 +33,22 @@ export function problemOf(error) {
  * @returns {Promise<Snapshot>}
  */
 export async function fetchSnapshot(query) {
-  return (await get(`v1/node?${query}`, AbortSignal.timeout(SNAPSHOT_TIMEOUT_MS))).json();
+  const own = new AbortController();
+  const watch = () => setTimeout(() => own.abort(), SNAPSHOT_SILENCE_MS);
+  let watchdog = watch();
+  const watching = new TransformStream({
+    transform(part, next) {
+      clearTimeout(watchdog);
+      watchdog = watch();
+      next.enqueue(part);
+    },
+  });
+  try {
+    const { body } = await get(`v1/node?${query}`, own.signal);
+    return await new Response(body?.pipeThrough(watching)).json();
+  } finally {
+    clearTimeout(watchdog);
+  }
 }
 
 /**

@@ -43,13 +43,13 @@ impl Read {
         let end = self.channel.peek_position(info.id, self.reader.until).await?;
         let response = self.ending_at(response, end, &at_end);
         Ok(match response.status() {
-            StatusCode::OK if self.is_complete() => response.map(|_| Body::whole(self.reader.chunk.take())),
+            StatusCode::OK if self.is_complete() => response.map(|_| Body::whole(self.reader.take())),
             StatusCode::OK => response.map(|_| self.into_parts(first, found.state)),
             _ => response,
         })
     }
 
-    /// Reads the whole body to find its length, and returns to the start. In HTTP/1.0, only a length tells a break from the end.
+    /// Reads the whole body to find its length, and returns to the start. For some clients, only a length tells a break from the end.
     async fn measure(&mut self, mut stop: Stop, found: &Found) -> Result<u64, Refusal> {
         let (mut length, began) = (0, Instant::now());
         while !self.is_complete() {
@@ -57,19 +57,26 @@ impl Read {
             if is_cut && self.reader.position != self.start {
                 // The failure's own offset to continue at would skip the records before it.
                 if !self.query.asks_again {
-                    let message =
-                        "over HTTP/1.0 this read cannot be answered in one response; use live=long-poll";
+                    let why = if matches!(stop, Stop::Failed(_)) {
+                        "meets a record that cannot be read"
+                    } else {
+                        "is too long"
+                    };
+                    let message = format!(
+                        "this read {why}, and cannot be broken off through a proxy or over HTTP/1.0; read it in parts with live=long-poll"
+                    );
                     return Err(Refusal::new(StatusCode::BAD_REQUEST, "unsupported", message));
                 }
                 self.reader.until = self.reader.position.offset;
                 break;
             }
-            length += self.reader.chunk.take_part().len() as u64;
+            length += self.reader.take_part().len() as u64;
             stop = self.fill_after(stop).await?;
         }
         length += self.reader.chunk.take().len() as u64;
         let until = self.reader.until;
-        self.reader = Reader::open(&self.channel, found, &self.query, Start::Resume(self.start)).await?;
+        let (start, share) = (Start::Resume(self.start), self.reader.share.renewed());
+        self.reader = Reader::open(&self.channel, found, &self.query, start, share).await?;
         self.reader.until = until;
         Ok(length)
     }
@@ -92,10 +99,10 @@ impl Read {
             let (mut read, mut stop, state) = next?;
             let refusal = loop {
                 if read.is_complete() {
-                    return Some((Ok(read.reader.chunk.take().into()), None));
+                    return Some((Ok(read.reader.take()), None));
                 }
                 if !read.reader.chunk.is_empty() {
-                    return Some((Ok(read.reader.chunk.take_part()), Some((read, stop, state))));
+                    return Some((Ok(read.reader.take_part()), Some((read, stop, state))));
                 }
                 match read.fill_after(stop).await {
                     Ok(next) => stop = next,

@@ -124,6 +124,12 @@ impl Chunk {
         part
     }
 
+    /// Like [`take_part`](Self::take_part), but keeps no memory for the next one.
+    pub(super) fn take_small_part(&mut self) -> Bytes {
+        self.parts.clear();
+        take(&mut self.bytes).into()
+    }
+
     /// Takes a whole body, or its last part.
     pub(super) fn take(&mut self) -> Vec<u8> {
         if matches!(self.form, Form::Array) {

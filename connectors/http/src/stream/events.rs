@@ -11,7 +11,7 @@ use super::headers::StreamOffset;
 use super::read::Read;
 use super::reader::Stop;
 use super::text::Seam;
-use crate::limits::{EVENT, HEARTBEAT};
+use crate::limits::{EVENT, HEARTBEAT, SEALED_RETRY};
 use crate::response::{Body, Refusal, Response, WithHeaders, typed};
 
 impl Read {
@@ -27,7 +27,7 @@ impl Read {
         let parts = unfold(Some(Box::new(events)), |events| async {
             let mut events = events?;
             let (part, goes_on) = events.next().await.unwrap_or_else(|refusal| (error(&refusal), false));
-            Some((Ok(part.into()), goes_on.then_some(events)))
+            Some((Ok(events.read.reader.share.track(part.into())), goes_on.then_some(events)))
         });
         Ok(response.map(|_| Body::streamed(parts)))
     }
@@ -79,6 +79,10 @@ fn encode(data: &[u8], end: Position, stop: &Stop, cursor: u64) -> Vec<u8> {
         Stop::UpToDate => json!({"streamNextOffset": id, "upToDate": true, "streamCursor": cursor}),
         Stop::Partial | Stop::Failed(_) => json!({"streamNextOffset": id, "streamCursor": cursor}),
     };
+    if matches!(stop, Stop::Closed) {
+        // An `EventSource` connects again after every end, which would keep the channel from expiring.
+        out.extend(format!("retry: {}\n", SEALED_RETRY.as_millis()).bytes());
+    }
     push(&mut out, "control", control.to_string().as_bytes(), Some(&id));
     if let Stop::Failed(refusal) = stop {
         out.extend(error(refusal));

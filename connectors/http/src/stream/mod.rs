@@ -8,7 +8,7 @@
 //! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
 //! | `channel`, `registry` | that state in memory, and the order of writes |
 //! | `disk` | the threads for calls that block |
-//! | `source`, `filter`, `chunk`, `reader` | the records of a read |
+//! | `source`, `filter`, `chunk`, `reader`, `memory` | the records of a read |
 //! | `read`, `backlog`, `events`, `text` | GET and HEAD |
 //! | `create`, `append` | PUT and POST |
 //! | `fuzzing` | entry points for the fuzz targets |
@@ -23,6 +23,7 @@ mod events;
 mod filter;
 pub mod fuzzing;
 mod headers;
+mod memory;
 mod notes;
 mod query;
 mod read;
@@ -50,7 +51,7 @@ use self::query::Query;
 use self::read::Reads;
 use self::registry::Registry;
 use self::upload::Payload;
-pub(crate) use self::upload::Upload;
+pub(crate) use self::upload::{Upload, discard};
 use crate::access::Client;
 use crate::limits::{BODY_MEMORY, TIMEOUT};
 use crate::response::{Refusal, Response, empty};
@@ -80,7 +81,7 @@ impl Streams {
         client: Client,
         name: ChannelName,
         request: &Parts,
-        body: Upload,
+        body: &mut Upload,
     ) -> Result<Response, Refusal> {
         refuse_unsupported(&name, request)?;
         let open = |needed| client.require(needed, &name).and_then(|()| self.registry.get(&name));

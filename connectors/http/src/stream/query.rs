@@ -9,7 +9,7 @@ use netchan::Start;
 use netchan_formats::time::{self, When};
 
 use super::headers::StreamOffset;
-use crate::access::header;
+use crate::access::{header, is_proxied};
 use crate::response::Refusal;
 
 /// Cursors count intervals of this many seconds since 2024-10-09.
@@ -42,7 +42,7 @@ pub(super) struct Query {
     pub(super) if_none_match: String,
     /// It looks like a client of the protocol, which asks for the rest of a response that ends early.
     pub(super) asks_again: bool,
-    /// In HTTP/1.0, a response without a length that was broken off looks complete.
+    /// A response without a length that was broken off looks complete in HTTP/1.0, and behind proxies such as Caddy before 2.8.
     pub(super) can_break_off: bool,
     pub(super) peer: &'static str,
     cursor: Option<u64>,
@@ -71,7 +71,10 @@ impl Query {
             Some(_) => return Err(Refusal::invalid("format must be lines or records")),
         };
         let beginning = beginning(get("since")?, get("last")?)?;
-        let resumed = header(request, "last-event-id").filter(|id| live == Live::Events && !id.is_empty());
+        // Replacements for `EventSource` send the parameter, since a header would need a preflight request.
+        let parameter = if live == Live::Events { get("lastEventId")? } else { None };
+        let resumed = [header(request, "last-event-id"), parameter.as_deref()].into_iter().flatten();
+        let resumed = resumed.filter(|_| live == Live::Events).find(|id| !id.is_empty());
         // Clients repeat the other parameters with each new offset, so the offset comes first.
         let start = match resumed.or(get("offset")?.as_deref()) {
             None if live != Live::No && beginning.is_none() => {
@@ -90,7 +93,7 @@ impl Query {
             filter: get("filter")?.filter(|filter| !filter.is_empty()),
             if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
             asks_again: format.is_none() && get("offset")?.is_some(),
-            can_break_off: request.version >= Version::HTTP_11,
+            can_break_off: request.version >= Version::HTTP_11 && !is_proxied(&request.headers),
             peer: if request.headers.contains_key("netchan-page") { PAGE_PEER } else { PEER },
             cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
         })

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::channel::{Channel, Found};
 use super::headers::{CLOSED, EXPIRES_AT, NEXT_OFFSET, StreamOffset, TTL, UP_TO_DATE};
+use super::memory::{Budget, Share};
 use super::notes::Expiry;
 use super::query::{Live, Query};
 use super::reader::{Reader, Stop};
@@ -46,6 +47,10 @@ fn description(status: StatusCode, Found { state, info }: &Found, expiry: Expiry
         .with(CONTENT_TYPE, &state.config.media_type.0)
         .with(NEXT_OFFSET, StreamOffset(end))
         .with_flag(CLOSED, info.sealed);
+    with_expiry(response, expiry)
+}
+
+fn with_expiry(response: Response, expiry: Expiry) -> Response {
     match expiry {
         Expiry::Never => response,
         Expiry::Idle(time) => response.with(TTL, time.as_secs()),
@@ -76,11 +81,12 @@ pub(super) struct Reads {
     long_poll: Duration,
     stopping: Arc<SetOnce<()>>,
     live: Gauge,
+    memory: Budget,
 }
 
 impl Reads {
     pub(super) fn new(long_poll: Duration, live: Gauge) -> Reads {
-        Reads { long_poll, stopping: Arc::default(), live }
+        Reads { long_poll, stopping: Arc::default(), live, memory: Budget::default() }
     }
 
     pub(super) fn stop(&self) {
@@ -95,12 +101,16 @@ impl Reads {
     ) -> Result<Response, Refusal> {
         let found = channel.find().await?;
         channel.touch();
-        let reader = Reader::open(&channel, &found, &query, query.start).await?;
+        let reader = Reader::open(&channel, &found, &query, query.start, Share::new(&self.memory)).await?;
         self.live.inc_by((query.live != Live::No).into());
         let (stopping, live_reads) = (Arc::clone(&self.stopping), self.live.clone());
         let mut read = Read { channel, start: reader.position, reader, query, client, stopping, live_reads };
         match read.query.live {
-            Live::No => Box::pin(read.into_all(found)).await,
+            Live::No => {
+                // Caches turn HEAD into such a GET.
+                let expiry = Box::pin(read.channel.expiry(&found.state)).await?;
+                Ok(with_expiry(Box::pin(read.into_all(found)).await?, expiry))
+            }
             Live::LongPoll => {
                 read.begin(CHUNK, true, self.long_poll).await.map(|stop| read.into_chunk(&stop))
             }
@@ -130,14 +140,15 @@ impl Read {
     }
 
     pub(super) fn into_chunk(mut self, stop: &Stop) -> Response {
-        let chunk = &mut self.reader.chunk;
-        let response =
-            if self.query.live == Live::LongPoll && chunk.is_empty() && !matches!(stop, Stop::Partial) {
-                empty(StatusCode::NO_CONTENT)
-            } else {
-                let body = chunk.take();
-                typed(StatusCode::OK, &chunk.media_type.0, body)
-            };
+        let response = if self.query.live == Live::LongPoll
+            && self.reader.chunk.is_empty()
+            && !matches!(stop, Stop::Partial)
+        {
+            empty(StatusCode::NO_CONTENT)
+        } else {
+            let body = self.reader.take();
+            typed(StatusCode::OK, &self.reader.chunk.media_type.0, body)
+        };
         self.ending_at(response, self.reader.position, stop)
     }
 

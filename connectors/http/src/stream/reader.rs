@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use netchan::{Error, ErrorKind, GapReason, Offset, Position, RecordBatch, Start};
 
@@ -11,12 +12,16 @@ use super::channel::{Channel, Found};
 use super::chunk::Chunk;
 use super::filter::{self, Guard};
 use super::headers::{NEXT_OFFSET, StreamOffset};
+use super::memory::Share;
 use super::query::Query;
 use super::source::Source;
+use crate::limits::SMALL_CHUNK;
 use crate::response::{Refusal, WithHeaders};
 
 /// Records that are added to a chunk between two looks at its size.
 const STEP: usize = 1024;
+/// The same for a reader that has to keep its chunks small.
+const SMALL_STEP: usize = 4;
 
 /// Why a chunk has no more records.
 pub(super) enum Stop {
@@ -31,6 +36,7 @@ pub(super) struct Reader {
     source: Source,
     guard: Guard,
     pub(super) chunk: Chunk,
+    pub(super) share: Share,
     /// After the records of the chunk, and those that the filter left out.
     pub(super) position: Position,
     /// The channel's end when the request came, and whether that is final.
@@ -48,6 +54,7 @@ impl Reader {
         Found { state, info }: &Found,
         query: &Query,
         start: Start,
+        share: Share,
     ) -> Result<Reader, Refusal> {
         if matches!(start, Start::Resume(position) if position.log != info.id) {
             return Err(other_log());
@@ -60,6 +67,7 @@ impl Reader {
             source,
             guard,
             chunk,
+            share,
             end: info.next,
             is_sealed: info.sealed,
             until: Offset::NONE,
@@ -69,7 +77,23 @@ impl Reader {
 
     /// Adds records until the chunk has `size` bytes, or there are no more. If it `waits`, it does so for a first record. Cancel safe.
     pub(super) async fn fill(&mut self, size: usize, waits: bool) -> Stop {
-        poll_fn(|cx| self.poll_fill(cx, size, waits)).await
+        self.share.ready().await;
+        let stop = poll_fn(|cx| self.poll_fill(cx, size, waits)).await;
+        if !self.share.is_large() {
+            self.source.drop_buffers();
+        }
+        stop
+    }
+
+    /// Takes a whole body, or its last part.
+    pub(super) fn take(&mut self) -> Bytes {
+        self.share.track(self.chunk.take().into())
+    }
+
+    /// Takes the bytes of a body that goes on.
+    pub(super) fn take_part(&mut self) -> Bytes {
+        let part = if self.share.is_large() { self.chunk.take_part() } else { self.chunk.take_small_part() };
+        self.share.track(part)
     }
 
     /// Where a cancelled [`fill`](Self::fill) stood.
@@ -83,7 +107,8 @@ impl Reader {
 
     fn poll_fill(&mut self, cx: &mut Context<'_>, size: usize, waits: bool) -> Poll<Stop> {
         loop {
-            let next = self.source.poll(cx, STEP);
+            let (step, size) = if self.share.try_grow() { (STEP, size) } else { (SMALL_STEP, SMALL_CHUNK) };
+            let next = self.source.poll(cx, step);
             let after = self.source.position;
             let batch = match next {
                 Poll::Ready(Ok(Some(batch))) => batch,
@@ -100,6 +125,9 @@ impl Reader {
                 Poll::Pending => {
                     self.position = after;
                     let goes_on = after.offset < self.end.min(self.until) || (waits && self.chunk.is_empty());
+                    if self.chunk.is_empty() && after.offset >= self.end && !self.source.is_reading() {
+                        self.share.shrink();
+                    }
                     return if goes_on { Poll::Pending } else { Poll::Ready(self.paused()) };
                 }
             };

@@ -60,6 +60,18 @@ impl Source {
         Ok(Source { channel: Arc::clone(channel), filter, position, state: Some(state) })
     }
 
+    /// Returns true while it waits for the disk, and not for new records.
+    pub(super) fn is_reading(&self) -> bool {
+        matches!(self.state, Some(State::Changing(_)))
+    }
+
+    /// Frees what it has read ahead, which it then reads again.
+    pub(super) fn drop_buffers(&mut self) {
+        if let Some(State::Log(reader)) = &mut self.state {
+            reader.drop_buffers();
+        }
+    }
+
     /// Like [`Receiver::poll_recv_borrowed`].
     pub(super) fn poll(
         &mut self,

@@ -8,16 +8,16 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::StatusCode;
 use hyper::body::Body;
-use hyper::header::{CONTENT_ENCODING, RETRY_AFTER};
+use hyper::header::{CONTENT_ENCODING, EXPECT, RETRY_AFTER};
 use hyper::http::request::Parts;
 use netchan_proto::limits::MAX_BATCH_RECORDS;
 use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::headers::MediaType;
-use crate::limits::{MAX_BODY, TIMEOUT};
+use crate::limits::{MAX_BODY, MAX_DISCARDED, MIN_UPLOAD, TIMEOUT};
 use crate::response::{Refusal, WithHeaders};
 
 /// The memory that a waiting write takes besides its body.
@@ -25,6 +25,28 @@ const OVERHEAD: usize = 16 << 10;
 
 /// The body of a request, before it is read.
 pub(crate) type Upload = UnsyncBoxBody<Bytes, Refusal>;
+
+/// Reads and drops the rest of a refused body, in the background. Closing a socket with unread bytes sends a reset, which can erase the answer
+/// (RFC 9112, section 9.6). Returns false if the connection may have to end all the same.
+pub(crate) fn discard(request: &Parts, mut body: Upload) -> bool {
+    if body.is_end_stream() {
+        return true;
+    }
+    let fits = body.size_hint().upper().is_some_and(|size| size <= MAX_DISCARDED as u64);
+    // Such a client waits before it sends, and reading would invite it to.
+    if request.headers.contains_key(EXPECT) || body.size_hint().lower() > MAX_DISCARDED as u64 {
+        return false;
+    }
+    tokio::spawn(timeout(TIMEOUT, async move {
+        let mut size = 0;
+        while size <= MAX_DISCARDED
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            size += frame.data_ref().map_or(0, Bytes::len);
+        }
+    }));
+    fits
+}
 
 /// A whole body, which counts towards the memory of all.
 pub(super) struct Payload {
@@ -36,7 +58,7 @@ impl Payload {
     /// Calls `permit` before it takes the first byte.
     pub(super) async fn read(
         request: &Parts,
-        mut body: Upload,
+        body: &mut Upload,
         memory: &Arc<Semaphore>,
         permit: impl Fn() -> Result<(), Refusal>,
     ) -> Result<Payload, Refusal> {
@@ -61,21 +83,25 @@ impl Payload {
         };
         check_size(body.size_hint().lower())?;
         let mut payload = Payload { bytes: Vec::new(), memory: reserve(OVERHEAD)? };
-        let reading = async {
-            while let Some(frame) = body.frame().await {
-                let part = frame?.into_data().unwrap_or_default();
-                if payload.is_empty() && !part.is_empty() {
-                    permit()?;
-                }
-                check_size((payload.bytes.len() + part.len()) as u64)?;
-                payload.memory.merge(reserve(part.len())?);
-                payload.bytes.extend_from_slice(&part);
+        let late = |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body arrives too slowly");
+        let (mut deadline, mut due) = (Instant::now() + TIMEOUT, MIN_UPLOAD);
+        while let Some(frame) = timeout_at(deadline, body.frame()).await.map_err(late)? {
+            let part = frame?.into_data().unwrap_or_default();
+            if payload.is_empty() && !part.is_empty() {
+                permit()?;
             }
-            Ok(payload)
-        };
-        let late =
-            |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body did not arrive in time");
-        timeout(TIMEOUT, reading).await.map_err(late)?
+            check_size((payload.bytes.len() + part.len()) as u64)?;
+            payload.memory.merge(reserve(part.len())?);
+            payload.bytes.extend_from_slice(&part);
+            if payload.bytes.len() >= due {
+                (deadline, due) = (Instant::now() + TIMEOUT, payload.bytes.len() + MIN_UPLOAD);
+            }
+        }
+        // A body without a length does not tell that it has ended.
+        if !body.is_end_stream() {
+            *body = Upload::default();
+        }
+        Ok(payload)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -240,6 +240,7 @@ impl Reply {
                 "event" => event.kind = value,
                 "data" => event.data += &(value + "\n"),
                 "id" => event.id = value,
+                "retry" => {}
                 _ => panic!("unexpected line {line:?}"),
             }
         }

@@ -15,5 +15,6 @@ mod notes;
 mod reading;
 mod server;
 mod signed;
+mod slow_clients;
 mod text;
 mod writing;

@@ -1,6 +1,6 @@
 //! JSON Web Tokens. `web/tokens.test.mjs` tries those of other libraries on every route.
 
-use jsonwebtoken::{EncodingKey, Header, get_current_timestamp};
+use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
 use netchan::{ErrorKind, Tokens};
 use serde_json::{Value, json};
 
@@ -44,11 +44,33 @@ async fn claims_are_checked() {
         (json!({"exp": -1}), 401),
         (json!({"exp": 1e300}), 401),
         (json!({"exp": now * 1000}), 401),
+        (json!({"nbf": null, "sub": {"id": 7}}), 200),
         (json!({"nbf": now + 999}), 401),
         (json!({"aud": "app"}), 401),
     ] {
         assert_eq!(status(&site, "GET a", &sign(&OLD, changes.clone())).await, expected, "{changes}");
     }
+}
+
+/// NC-HTP-007
+#[tokio::test]
+async fn each_length_of_the_hash_is_accepted_and_another_algorithm_is_named() {
+    let site = site().await;
+    let claims = json!({"exp": get_current_timestamp() + 3600, "netchan": {"read": ["a"]}});
+    for algorithm in [Algorithm::HS384, Algorithm::HS512] {
+        for (key, expected) in [(OLD, 200), (NEW, 401)] {
+            let token = jsonwebtoken::encode(
+                &Header::new(algorithm),
+                &claims,
+                &EncodingKey::from_secret(&key).unwrap(),
+            );
+            assert_eq!(status(&site, "GET a", &token.unwrap()).await, expected);
+        }
+    }
+    // The header is {"alg":"none"}.
+    let unsigned = format!("eyJhbGciOiJub25lIn0.{}.", sign(&OLD, json!({})).split('.').nth(1).unwrap());
+    let refusal = site.call("GET a", &[&format!("authorization: Bearer {unsigned}")], "").await.is(401);
+    assert!(refusal.text().await.contains("algorithm is none"));
 }
 
 /// NC-HTP-008

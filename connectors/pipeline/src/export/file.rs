@@ -310,7 +310,7 @@ pub(crate) fn sync_directory(dir: &Path) -> io::Result<()> {
 pub(crate) fn sync_file_system(dir: impl AsFd) -> io::Result<bool> {
     // Unit tests take the way of the other systems, where `sync` may return before the disk has the data.
     #[cfg(all(target_os = "linux", not(test)))]
-    return Ok(rustix::fs::syncfs(dir).map(|()| true)?);
+    return Ok(netchan::files::has_reliable_syncfs(&dir) && rustix::fs::syncfs(dir).map(|()| true)?);
     #[cfg(any(not(target_os = "linux"), test))]
     {
         drop(dir);

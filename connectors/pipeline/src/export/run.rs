@@ -3,7 +3,6 @@
 use std::pin::pin;
 
 use netchan::{ErrorKind, Node};
-use tokio::time::timeout;
 
 use super::event::{Event, Events};
 use super::exporter::Exporter;
@@ -11,7 +10,7 @@ use super::options::Options;
 use super::steps::{Chooser, Export, Step};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::{Source, TRAIL_INTERVAL, TRAIL_TIME, trail};
+use crate::source::{Source, TRAIL_INTERVAL, trail};
 
 struct AllRecords;
 
@@ -65,12 +64,15 @@ pub async fn run(
     export.write()?;
     let commit = export.finish()?;
     let committed = match selection.cursor {
-        Some(_) => timeout(TRAIL_TIME, commit).await,
-        None => Ok(trail(commit).await),
+        Some(_) => netchan::unless_silent(None, commit).await,
+        None => Some(trail(commit).await),
     };
     ended?;
     report_move(
-        committed.map_err(|_| Error::NoAnswer { target: selection.target, waited: TRAIL_TIME })?,
+        committed.ok_or(Error::NoAnswer {
+            target: selection.target,
+            waited: netchan_proto::limits::PEER_TIMEOUT,
+        })?,
         &events,
     )
 }

@@ -39,7 +39,6 @@ use std::time::Duration;
 use netchan::{
     ChannelName, ChannelPositions, ErrorKind, Event, LogId, Node, Offset, Position, Record, Start, Timestamp,
 };
-use tokio::time::timeout;
 
 use self::by_event::ByEvent;
 use self::newest::Newest;
@@ -120,7 +119,7 @@ impl<'a> Query<'a> {
         Query { on_event: Box::new(listener), ..self }
     }
 
-    /// Fails with [`Error::NoAnswer`] if opening a receiver takes longer than this.
+    /// Fails with [`Error::NoAnswer`] if the node is silent for this long while a receiver opens.
     #[must_use]
     pub fn answer_within(self, answer_time: Duration) -> Query<'a> {
         Query { answer_time, ..self }
@@ -261,9 +260,10 @@ impl<'a> Query<'a> {
     }
 
     async fn open(&mut self, selection: Selection) -> Result<Source> {
-        match timeout(self.answer_time, Source::open(self.node, &selection, None)).await {
-            Ok(source) => Ok(source?),
-            Err(_) => Err(Error::NoAnswer { target: selection.target, waited: self.answer_time }),
+        match netchan::unless_silent(Some(self.answer_time), Source::open(self.node, &selection, None)).await
+        {
+            Some(source) => Ok(source?),
+            None => Err(Error::NoAnswer { target: selection.target, waited: self.answer_time }),
         }
     }
 

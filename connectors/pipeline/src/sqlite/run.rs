@@ -6,9 +6,9 @@ use std::future::poll_fn;
 use std::mem;
 use std::time::Duration;
 
-use netchan::{ChannelPositions, ErrorKind, Node, Pattern, Position, Received, Start, Target};
+use netchan::{ChannelPositions, ErrorKind, Node, Pattern, Position, Received, Start, Target, unless_silent};
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::{Event, Loader, may_repeat};
 use crate::error::{Error, Result};
@@ -17,8 +17,6 @@ use crate::source::{Next, Source, TRAIL_INTERVAL};
 
 /// The time between two looks at the database, the held records and the cursor. A sender does not pause so long within a file.
 const TICK: Duration = TRAIL_INTERVAL;
-/// How long a question about the channel may hold up loading.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
 /// The pause between attempts at a locked database. SQLite blocks while it waits, so this is when the caller can stop.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
@@ -254,7 +252,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
         let target = &self.selection.target;
         self.channel.as_ref().is_some_and(|channel| channel.name.partition().is_none())
             && !Pattern::is_meant(target)
-            && matches!(timeout(ANSWER_TIME, self.node.info(target)).await, Ok(Err(error)) if error.partitions().is_some())
+            && matches!(unless_silent(None, self.node.info(target)).await, Some(Err(error)) if error.partitions().is_some())
     }
 
     /// Returns whether the target is a channel that is sealed, with all its partitions.
@@ -268,7 +266,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
                 info => info.map(|info| vec![info]),
             }
         };
-        matches!(timeout(ANSWER_TIME, infos).await, Ok(Ok(infos)) if infos.iter().all(|info| info.sealed))
+        matches!(unless_silent(None, infos).await, Some(Ok(infos)) if infos.iter().all(|info| info.sealed))
     }
 }
 

@@ -23,6 +23,7 @@ use crate::typed::not_encrypted;
 /// A job: a record of the channel that this worker alone has. It dereferences to the [`Record`].
 ///
 /// Answer it when the work is done. A job that is dropped without an answer has failed, and is given to another worker.
+/// If it is dropped after its worker was told to [stop](super::Worker::stopper), it goes back without losing an attempt.
 /// Each answer is sent at once, and its result says whether it has taken effect: an answer that comes after the
 /// [lease](super::WorkerBuilder::lease) or over a lost connection does not
 /// ([`ErrorKind::JobLost`]), since the job belongs to another worker then.
@@ -128,9 +129,15 @@ impl<Rt> Job<Rt> {
 
     fn failure(&self, reason: impl fmt::Display) -> JobMessage {
         match self.retry_delay().filter(|delay| !delay.is_zero()) {
+            _ if self.queue.is_interrupted() => self.returned(),
             Some(delay) => JobMessage::Later(self.offset.0, self.attempt(), delay),
             None => JobMessage::Failed(self.offset.0, self.attempt(), reason.to_string()),
         }
+    }
+
+    /// The answer after which this attempt does not count.
+    fn returned(&self) -> JobMessage {
+        JobMessage::Returned(self.offset.0, self.attempt())
     }
 
     /// The job is done. Does not wait.
@@ -165,9 +172,11 @@ impl<Rt> Job<Rt> {
         self.queue.name()
     }
 
-    /// The job has failed. Does not wait.
+    /// The job has failed. Does not wait. During a stop that is not held against it: the same signal may have ended a process that it needs.
     pub(crate) fn fail(&self, reason: impl fmt::Display) {
-        self.answer(self.failure(reason));
+        // A panic drops the worker too, and may be the job's fault.
+        let is_stopped = self.queue.is_closing() && !std::thread::panicking();
+        self.answer(if is_stopped { self.returned() } else { self.failure(reason) });
     }
 
     /// Has the job handed out again after this time. Does not wait.
@@ -187,7 +196,7 @@ impl<Rt> Job<Rt> {
 impl<Rt: Runtime> Job<Rt> {
     /// Waits until another worker may get the job: its lease is over, or the node has not answered for a lease,
     /// [by key](super::WorkerBuilder::by_key) for at most 5 s. Stop the work then. By key, no job with its key is handed out for another
-    /// second. The wait also ends when the job is answered.
+    /// second. The wait also ends when the job is answered, and when a [shutdown](crate::Node::shutdown) waits no longer for it.
     ///
     /// Returns an error of the kind [`JobLost`](ErrorKind::JobLost), which a function of [`run`](super::Worker::run) can pass on.
     ///

@@ -85,14 +85,15 @@ impl<Rt: Runtime> Worker<Rt> {
     ///
     /// The lease of a job is renewed however long `work` takes. Work that must not outlast it checks [`Job::lost`].
     ///
-    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun.
+    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun. One that fails
+    /// meanwhile loses no attempt.
     ///
     /// # Errors
     /// The error that has ended the worker. Otherwise [`ErrorKind::Gap`] if jobs were deleted before anybody had worked on them: it logs
     /// each gap at once, does the other jobs, and returns the first gap at its end.
     ///
     /// # Cancel safety
-    /// Dropped, it takes no more jobs, and those that are worked on have failed.
+    /// Dropped, it takes no more jobs, and those that are worked on go back without losing an attempt.
     pub fn run<F, W, R, E>(self, at_once: usize, work: F) -> Rt::Output<Result<(), Error>>
     where
         F: Fn(Arc<Job<Rt>>) -> W + Send + Sync + 'static,
@@ -121,10 +122,12 @@ impl<Rt: Runtime> Worker<Rt> {
     ) -> Rt::Output<Result<(), Error>> {
         Rt::try_run(async move {
             let errors = Arc::new(Errors::default());
-            let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
+            let mut tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
                 .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&errors)))))
                 .collect();
-            for task in tasks {
+            // It is dropped before the tasks, so that their jobs find the worker stopping.
+            let _stops = StopOnDrop(self.intake());
+            for task in &mut tasks {
                 task.await;
             }
             self.intake.begin_close();
@@ -134,6 +137,14 @@ impl<Rt: Runtime> Worker<Rt> {
             errors.failure.get().cloned().map_or(ended, Err)?;
             errors.gap.get().cloned().map_or(Ok(()), Err)
         })
+    }
+}
+
+struct StopOnDrop(Arc<Intake>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.begin_close();
     }
 }
 

@@ -1,21 +1,21 @@
 //! Commits to the cursors of several nodes. A node that is down does not hold up the others.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use netchan_proto::limits::PEER_TIMEOUT;
 use netchan_proto::{Holder, Instant, NodeId, Position};
 
 use super::HoldersCore;
 use crate::client::pattern::ChannelPositions;
 use crate::error::{Error, ErrorKind};
+use crate::machine::Machine;
 use crate::wake::lock;
-
-/// How long a commit waits for a node that is not known to be down.
-const COMMIT_TIME: Duration = Duration::from_secs(8);
 
 /// A commit without an outcome.
 #[derive(Debug)]
 pub(super) struct Commit {
+    began: Instant,
+    /// The time at which the next unanswered node has been silent for too long.
     pub(super) until: Instant,
     /// With whether a cursor is to move there. If not, the commit only finds out whether one was taken or moved.
     unanswered: Vec<(Holder, bool)>,
@@ -30,7 +30,8 @@ impl HoldersCore {
     /// Moves the cursors of these logs; [`take_outcome`](Self::take_outcome) says when that is done. A node that is down gets its commit
     /// when it is back.
     pub fn commit(&mut self, positions: &ChannelPositions, now: Instant) {
-        let mut commit = Commit { until: now.plus(COMMIT_TIME), unanswered: Vec::new(), errors: Vec::new() };
+        let mut commit =
+            Commit { began: now, until: now.plus(PEER_TIMEOUT), unanswered: Vec::new(), errors: Vec::new() };
         let mut by_node = BTreeMap::<NodeId, ChannelPositions>::new();
         let logs = lock(&self.logs);
         for (channel, position) in positions.iter() {
@@ -64,7 +65,8 @@ impl HoldersCore {
             let error = Error::new(ErrorKind::Config, "this receiver has no cursor to commit to");
             return Some(Err(error.of(&self.options.pattern)));
         }
-        let Some(Commit { until, unanswered, errors }) = &mut self.commit else { return Some(Ok(())) };
+        let Some(Commit { began, until, unanswered, errors }) = &mut self.commit else { return Some(Ok(())) };
+        *until = self.now.plus(PEER_TIMEOUT);
         unanswered.retain(|(holder, moves)| {
             let part = self.parts.iter_mut().find(|part| part.node() == holder.node());
             let Some((core, head, losses)) =
@@ -73,6 +75,8 @@ impl HoldersCore {
                 errors.extend(moves.then(|| unreachable(holder)));
                 return false;
             };
+            // The answer may wait behind a window of records.
+            let heard = core.connection().map_or(*began, |connection| connection.last_progress().max(*began));
             match core.take_outcome() {
                 Some(Err(error)) if error.kind() == ErrorKind::CursorMoved => {
                     head.take_if(|head| {
@@ -85,7 +89,10 @@ impl HoldersCore {
                 }
                 Some(outcome) => errors.extend(outcome.err().map(|error| error.of(holder))),
                 // The first loss may be that of an idle connection.
-                None if losses < 2 && self.now < *until => return true,
+                None if losses < 2 && self.now.since(heard) < PEER_TIMEOUT => {
+                    *until = heard.plus(PEER_TIMEOUT).min(*until);
+                    return true;
+                }
                 None => errors.extend(moves.then(|| unreachable(holder))),
             }
             false

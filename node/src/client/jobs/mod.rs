@@ -43,6 +43,9 @@ pub trait Closing: fmt::Debug + Send + Sync {
 pub(crate) trait HoldsJobs: Closing {
     /// The jobs that the program has begun, and whose answers are not known to have taken effect.
     fn unfinished(&self) -> usize;
+
+    /// A shutdown can wait no longer for these jobs. Tells the program to stop them, and returns those that it still has at `returns_at`.
+    fn interrupt(&self, now: Instant, returns_at: Instant);
 }
 
 /// What a worker or a caller says and hears.
@@ -275,6 +278,10 @@ impl<R: Role> Machine for JobClient<R> {
 impl<R: Role> ConnectingMachine for JobClient<R> {
     fn wants_connect(&self, now: Instant) -> bool {
         !self.is_over && self.reconnect.wants_connect(now)
+    }
+
+    fn connecting(&mut self, now: Instant) {
+        self.reconnect.on_connecting(now);
     }
 
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
+use netchan_proto::limits::RETURN_TIME;
+use netchan_proto::wire::Assign;
 use netchan_proto::{ChannelName, Holder, Instant, LogId, Record};
 
 use self::leases::{Contact, Lease};
@@ -102,6 +104,10 @@ struct State {
     /// Records that nobody could work on.
     gaps: VecDeque<Error>,
     is_closing: bool,
+    /// The time at which a shutdown has told the program to stop its jobs, and that at which they go back to the node.
+    interrupted: Option<(Instant, Instant)>,
+    /// Some have gone back while the program still worked on them.
+    has_returned_taken: bool,
     has_drained: bool,
     /// The log in which the numbers of the jobs are offsets.
     log: LogId,
@@ -230,6 +236,24 @@ impl State {
         }
     }
 
+    /// When to give back the jobs that a shutdown has interrupted. By key, the program first gets the time to stop that it would have after
+    /// a lost connection, since the next job with that key begins at once.
+    fn returns_taken_at(&self, assign: Assign) -> Option<Instant> {
+        let (since, at) = self.interrupted.filter(|_| !self.taken.is_empty())?;
+        Some(if assign == Assign::ByKey { at.max(since.plus(RETURN_TIME)) } else { at })
+    }
+
+    fn return_taken(&mut self) {
+        self.has_returned_taken = true;
+        for Lease { job, .. } in std::mem::take(&mut self.taken).values() {
+            self.answers.push_back(Answer::new(
+                JobMessage::Returned(job.number, job.attempt),
+                Some(*job),
+                None,
+            ));
+        }
+    }
+
     /// Sends answers until so much is queued that others wait.
     fn send_answers(&mut self, flow: &mut MessageFlow, at_most: usize) {
         for _ in 0..at_most {
@@ -330,6 +354,23 @@ impl WorkQueue {
     /// Returns true if the channel was sealed when the worker last connected.
     pub(crate) fn is_sealed(&self) -> bool {
         lock(&self.state).is_sealed
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        lock(&self.state).is_closing
+    }
+
+    /// Returns true once a shutdown waits no longer for the jobs.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        lock(&self.state).interrupted.is_some()
+    }
+
+    /// The error with which the worker ends if jobs have outlasted a shutdown.
+    pub(super) fn outlasted(&self) -> Option<Error> {
+        let text = "jobs have outlasted the shutdown, and will be done again";
+        lock(&self.state)
+            .has_returned_taken
+            .then(|| Error::new(ErrorKind::JobLost, text).of(&self.name).for_good())
     }
 
     pub(super) fn set_holder(&self, holder: Option<Holder>) {
@@ -464,6 +505,15 @@ impl HoldsJobs for WorkQueue {
         let state = lock(&self.state);
         let answers = state.unsettled.iter().chain(&state.answers).filter(|answer| answer.of.is_some());
         state.taken.len() + answers.count() + state.abandoned
+    }
+
+    fn interrupt(&self, now: Instant, returns_at: Instant) {
+        let mut state = lock(&self.state);
+        state.interrupted.get_or_insert((now, returns_at));
+        state.taken.values_mut().for_each(Lease::set_lost);
+        let driver = state.driver.take();
+        drop(state);
+        wake(driver);
     }
 }
 

@@ -610,6 +610,10 @@ impl ConnectingMachine for PatternCore {
         self.reconnect.wants_connect(now)
     }
 
+    fn connecting(&mut self, now: Instant) {
+        self.reconnect.on_connecting(now);
+    }
+
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         if matches!(self.phase, Phase::Reading) || self.commits.is_committing() {
             self.forget_streams();

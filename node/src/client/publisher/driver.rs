@@ -70,6 +70,10 @@ impl ConnectingMachine for PublisherCore {
         self.0.wants_connect(now)
     }
 
+    fn connecting(&mut self, now: Instant) {
+        self.0.connecting(now);
+    }
+
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         self.0.connected(side, trusted, now);
     }

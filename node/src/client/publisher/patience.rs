@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use netchan_proto::Instant;
+use netchan_proto::limits::PEER_TIMEOUT;
 
 use crate::client::reconnect::{GiveUp, given_up};
 use crate::error::{Error, Subject};
@@ -14,6 +15,8 @@ const JOIN_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Patience {
     /// `None` never gives up.
     limit: Option<Duration>,
+    /// The least time for each step of an attempt, however short the limit is.
+    step_time: Duration,
     unreachable_since: Option<Instant>,
     /// The same, from the handshake until the first frame of the stream: a node that refuses to serve does not count as reached.
     unserved_since: Option<Instant>,
@@ -28,8 +31,15 @@ impl Patience {
         Patience { limit, unreachable_since, ..Patience::default() }
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        Some(self.unreachable_since?.plus(self.limit?))
+    /// A short limit then tells only when to stop trying a node that refuses. One that is silent may just be far away.
+    pub(super) fn finish_attempts(&mut self) {
+        self.step_time = PEER_TIMEOUT;
+    }
+
+    /// `last_step` is that of the attempt to connect, if one is under way.
+    pub(super) fn deadline(&self, last_step: Option<Instant>) -> Option<Instant> {
+        let (since, limit) = self.unreachable_since.zip(self.limit)?;
+        last_step.map(|step| step.plus(limit.max(self.step_time))).max(Some(since.plus(limit)))
     }
 
     /// It has joined a connection that may be dead.

@@ -62,6 +62,11 @@ pub(crate) struct PublisherStream {
 }
 
 impl PublisherStream {
+    /// See [`Patience::finish_attempts`].
+    pub(crate) fn finish_attempts(&mut self) {
+        self.patience.finish_attempts();
+    }
+
     pub(crate) fn new(node: &NodeCore, options: PublisherOptions) -> (PublisherStream, Publisher) {
         let PublisherOptions {
             name,

@@ -307,6 +307,10 @@ impl ConnectingMachine for ReceiverCore {
         self.reconnect.wants_connect(now)
     }
 
+    fn connecting(&mut self, now: Instant) {
+        self.reconnect.on_connecting(now);
+    }
+
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         if self.subscription.is_reading() || self.subscription.is_committing() {
             self.subscription.forget_stream();

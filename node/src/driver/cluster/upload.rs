@@ -46,7 +46,7 @@ async fn send_parts<Rt: Runtime>(runtime: Arc<NodeRuntime<Rt>>, upload: &Upload)
     let (dialler, addresses) = (Arc::clone(&runtime), upload.addresses.clone());
     let connector: Connector<Rt::Stream> = Box::new(move || {
         let (runtime, addresses) = (Arc::clone(&dialler), addresses.clone());
-        Box::pin(async move { runtime.in_time(runtime.dial_any(None, addresses)).await })
+        Box::pin(async move { runtime.dial_any(None, addresses).await })
     });
     drive(runtime, request, connector, PendingRequest::take_replies).await.map(drop)
 }

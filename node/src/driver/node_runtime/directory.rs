@@ -84,6 +84,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Err(was_shut_down())
     }
 
+    /// See [`Node::check_directory`](crate::Node::check_directory).
+    pub(crate) async fn check_directory(&self) -> Result<(), Error> {
+        let Some(store) = self.node().store().cloned() else { return Ok(()) };
+        let checked = Rt::spawn_blocking(move || store.check_owner()).await?;
+        checked.map_err(|error| Error::new(ErrorKind::Locked, error.to_string()))
+    }
+
     /// Returns true if this program has the directory, and is not just returning it.
     pub(super) fn keeps_directory(&self) -> bool {
         !self.loan.is_returning() && self.node().has_directory()
@@ -111,7 +118,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if offered < GIVE_WAY_TIME {
             return Ok(Poll::Pending);
         }
-        let store = match Rt::open_directory(dir, self.settings.store.clone())? {
+        let open = if self.settings.only_reads { location::find_for_reading } else { Rt::open_directory };
+        let store = match open(dir, self.settings.store.clone())? {
             Location::Socket(socket) => return Ok(Poll::Ready(Some(socket))),
             // Only opening tells that the directory is free.
             Location::Owned(store) if is_wanted && offered >= MIN_BACKOFF => {
@@ -121,7 +129,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
             Location::Owned(store) => store,
         };
-        let prepared = self.new_node(Some(store.clone())).and_then(|node| Ok((node, self.listeners(dir)?)));
+        // The socket may be that of a writer on another machine.
+        let is_onlooker = self.settings.only_reads && store.is_read_only();
+        let listeners = || if is_onlooker { Ok(Vec::new()) } else { self.listeners(dir) };
+        let prepared = self.new_node(Some(store.clone())).and_then(|node| Ok((node, listeners()?)));
         let (node, listeners) = prepared.inspect_err(|_| store.close())?;
         self.replace_node(&node);
         self.begin_holding(dir, listeners);

@@ -44,6 +44,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return self.wait_for_role().await.map(|()| true);
         }
         if self.settings.standby {
+            // If the directory is free and needs a bucket, no program is left that this one could succeed.
+            self.find().await?;
             self.stand_by().await?;
         }
         // The holder would acknowledge records without the bucket.

@@ -200,9 +200,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let (until, Shutdown { workers, publishers, .. }) = (began.plus(deadline), &self.shutdown);
         self.bucket.stop(deadline);
         workers.wait(began.plus(deadline - deadline / PUBLISHERS_PART), self.runtime.timer()).await;
-        // These may still be answered, but perhaps with a failure, since they can no longer send.
+        // These may still be done, but can no longer send. So a failure is not theirs, and costs them no attempt.
         let unfinished = || draining.iter().map(|queue| queue.unfinished() as u64).sum::<u64>();
-        let late = unfinished();
+        let (late, now) = (unfinished(), self.now());
+        // Half of the time until the peers are told is left for the answers to get there.
+        let returns_at = began.plus(deadline - (deadline / PUBLISHERS_PART + deadline / PEERS_PART) / 2);
+        draining.iter().for_each(|queue| queue.interrupt(now, returns_at));
         let deliveries = self.close_clients();
         // Another program may go on with the queues at once, where remote workers cannot reach it to keep their jobs.
         // They get half of the time that is left, since the groups still have to be saved.

@@ -134,7 +134,7 @@ fn connector<Rt: Runtime>(
             // Each comes first in turn: a stranger may answer at one of them.
             let turn = attempt % addresses.len();
             addresses.rotate_left(turn);
-            runtime.in_time(runtime.dial_any(None, addresses)).await.map_err(|lost| match lost {
+            runtime.dial_any(None, addresses).await.map_err(|lost| match lost {
                 DisconnectReason::Io(error) => {
                     DisconnectReason::Io(format!("{first} cannot be reached: {error}"))
                 }

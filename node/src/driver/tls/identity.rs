@@ -73,7 +73,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let cannot_read = |error| format!("cannot read {}: {error}", path.display());
-    fs::read(path).map_err(|error| Error::new(ErrorKind::Config, cannot_read(error)))
+    netchan_store::files::read_settings(path)
+        .map_err(|error| Error::new(ErrorKind::Config, cannot_read(error)))
 }
 
 fn invalid(path: &Path, what: &str, why: &dyn std::fmt::Display) -> Error {

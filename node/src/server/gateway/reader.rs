@@ -154,6 +154,11 @@ impl LogReader {
         self.position
     }
 
+    /// Frees the records after its position. The next poll reads them again.
+    pub fn drop_buffers(&mut self) {
+        (self.records, self.unread) = (None, Scanned::default());
+    }
+
     /// Takes the result of a [`DiskRead`].
     pub fn resume(&mut self, scanned: Scanned) {
         self.unread = scanned;

@@ -56,6 +56,8 @@ pub struct Reconnect {
     unreachable_since: Option<Instant>,
     /// The same, from the handshake until the first frame after it: a node that refuses to serve does not count as reached.
     unserved_since: Option<Instant>,
+    /// The last step of the attempt that is under way, until it has a byte stream.
+    connecting: Option<Instant>,
     /// The failure that the client's next poll reports. A final one stays.
     failure: Option<ClientError>,
     /// The only node that may be the peer.
@@ -76,13 +78,14 @@ impl Reconnect {
             give_up_after: None,
             unreachable_since: None,
             unserved_since: None,
+            connecting: None,
             failure: None,
             peer: None,
         }
     }
 
-    /// Ends the client with [`ClientError::Unreachable`] after `time` without a connection. By default it tries for ever. Call
-    /// this before the first attempt.
+    /// Ends the client with [`ClientError::Unreachable`] after `time` without a connection. An attempt that is under way then gets
+    /// that time for each step of its handshake. By default it tries for ever. Call this before the first attempt.
     pub fn give_up_after(&mut self, time: Duration, now: Instant) {
         (self.give_up_after, self.unreachable_since) = (Some(time), Some(now));
     }
@@ -222,10 +225,24 @@ impl Reconnect {
         self.has_failed = matches!(self.state, State::Waiting { .. } | State::Failed { .. });
     }
 
+    /// Reports that an attempt to connect has begun, or has come a step further, as when TCP is connected and TLS begins.
+    pub fn on_connecting(&mut self, now: Instant) {
+        self.connecting = Some(now);
+    }
+
+    /// The time of the last step of the attempt that is under way. `None` once that has failed, or its handshake is complete.
+    #[doc(hidden)]
+    pub fn last_step(&self) -> Option<Instant> {
+        match &self.state {
+            State::Up { connection } => (!connection.is_ready()).then(|| connection.last_received()),
+            _ => self.connecting,
+        }
+    }
+
     /// Begins a connection on a new byte stream, and drops an earlier one. The nonce in `config` must be new.
     pub fn on_connected(&mut self, mut config: ConnectionConfig, now: Instant) {
         self.note_time(now);
-        self.side = config.side;
+        (self.side, self.connecting) = (config.side, None);
         config.roles = config.roles.and(Roles::of_this_build());
         let connection = Box::new(Connection::new(config, now));
         self.state = State::Up { connection };
@@ -282,7 +299,7 @@ impl Reconnect {
     /// client has ended.
     pub fn on_lost(&mut self, now: Instant) -> Option<Duration> {
         self.note_time(now);
-        self.has_failed = true;
+        (self.has_failed, self.connecting) = (true, None);
         if matches!(self.state, State::Over) {
             return None;
         }
@@ -322,7 +339,8 @@ impl Reconnect {
     }
 
     fn gives_up_at(&self) -> Option<Instant> {
-        Some(self.unreachable_since?.plus(self.give_up_after?))
+        let (since, time) = self.unreachable_since.zip(self.give_up_after)?;
+        Some(self.last_step().map_or(since, |step| step.max(since)).plus(time))
     }
 
     /// Handles all deadlines up to `now`. Read from the socket before, and poll the client after.

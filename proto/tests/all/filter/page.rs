@@ -65,7 +65,8 @@ fn vectors() -> Vec<(String, Vec<String>)> {
 }
 
 /// NC-FLT-001, NC-FLT-002, NC-FLT-003, NC-FLT-004, NC-FLT-005, NC-FLT-006, NC-FLT-007, NC-FLT-009, NC-FLT-010, NC-FLT-011,
-/// NC-FLT-012, NC-FLT-013, NC-FLT-014, NC-FLT-015, NC-FLT-016, NC-FLT-017, NC-FLT-018, NC-FLT-034, NC-FLT-035, NC-FLT-025, NC-FLT-026
+/// NC-FLT-012, NC-FLT-013, NC-FLT-014, NC-FLT-015, NC-FLT-016, NC-FLT-017, NC-FLT-018, NC-FLT-034, NC-FLT-035, NC-FLT-025, NC-FLT-026,
+/// NC-FLT-039
 #[test]
 fn the_examples_in_the_filter_page_are_correct() {
     let mut answers = 0;

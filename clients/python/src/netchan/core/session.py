@@ -59,6 +59,8 @@ class Session(ABC):
     def __init__(self) -> None:
         self.wake: Callable[[], None] = lambda: None
         self.accepted = False  # by the node, on any connection
+        self.attempts = 0
+        self.last_step = -math.inf  # of the handshake that is under way
         self.finished = False
         self.error: Exception | None = None  # the end of the session
         self.failure: Exception | None = None  # the end of the last connection
@@ -77,8 +79,14 @@ class Session(ABC):
         """The number of records that would be in doubt if the session ended now."""
         return 0
 
+    @property
+    def delivered(self) -> bool:
+        """True if the node has all that the program has given to the session."""
+        return not self.unacknowledged
+
     def connected(self, connection: Connection) -> None:
-        self._connection, self.failure = connection, None
+        self._connection, self.failure, self.last_step = connection, None, connection.now
+        self.attempts += 1
 
     def disconnected(self, reason: Exception) -> float:
         """Forget the connection, and return the delay before the next one."""
@@ -91,6 +99,7 @@ class Session(ABC):
         delay = max(self._backoff, self._connection.retry_after if self._connection else 0)
         self._backoff = min(2 * self._backoff, BACKOFF_MAX)
         self._connection = self._stream = None
+        self.last_step = -math.inf
         for request in self._requests:
             request.stream = None
         return delay
@@ -98,6 +107,8 @@ class Session(ABC):
     def receive(self, data: bytes, now: float) -> None:
         if not self._connection or self.failure or self.finished:
             return
+        if not self._connection.ready:
+            self.last_step = now
         try:
             for number, frame in self._connection.receive(data, now):
                 if isinstance(frame, Refused) and frame.retryable:

@@ -142,6 +142,10 @@ class WorkerSession(MessageSession):
         """True once no further job will begin."""
         return self._draining or self.finished
 
+    @property
+    def delivered(self) -> bool:
+        return not (self._unsent or self._unsettled)
+
     def start(self, room: int) -> None:
         """Ask for jobs, of which `room` run at the same time."""
         if not 1 <= room <= MAX_ROOM:
@@ -181,6 +185,11 @@ class WorkerSession(MessageSession):
         self._answer(
             lease, encode(Kind.FAILED, job.offset, job.attempt, rejected, encode_tagged(reason, None, ()))
         )
+
+    def interrupted(self, lease: Lease) -> None:
+        """Take no more jobs, and give this one back without counting its attempt."""
+        self._draining = True
+        self._answer(lease, encode(Kind.RETURNED, lease.job.offset, lease.job.attempt))
 
     def close(self) -> None:
         """Take no more jobs, and finish when all answers are settled. This method alone needs no lock."""

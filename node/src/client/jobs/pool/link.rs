@@ -336,6 +336,10 @@ impl ConnectingMachine for Link {
         self.retry_at.is_none() && self.reconnect.wants_connect(now)
     }
 
+    fn connecting(&mut self, now: Instant) {
+        self.reconnect.on_connecting(now);
+    }
+
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         if self.failure.is_none() {
             self.reconnect.connected(side, trusted, now);

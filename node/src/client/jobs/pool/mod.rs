@@ -39,6 +39,8 @@ struct State {
     gaps: VecDeque<Error>,
     /// Their unfinished jobs, since it began to close.
     abandoned: usize,
+    /// See [`WorkQueue::outlasted`].
+    outlasted: Option<Error>,
     /// The jobs that the program has, and their keys if jobs are distributed by key.
     open: usize,
     keys: HashSet<Bytes>,
@@ -181,12 +183,14 @@ impl Pool {
         if state.is_closing {
             state.abandoned += queue.unfinished();
         }
+        state.outlasted = state.outlasted.take().or_else(|| queue.outlasted());
         state.gaps.extend(std::iter::from_fn(|| queue.try_take()?.err()));
     }
 
     /// The worker has ended. Only the first outcome counts.
     pub(crate) fn finish(&self, outcome: Result<(), Error>) {
         let mut state = lock(&self.state);
+        let outcome = outcome.and(state.outlasted.take().map_or(Ok(()), Err));
         state.ended.get_or_insert(outcome.map_err(Error::for_good));
         let (takers, ending) = (std::mem::take(&mut state.takers), state.ending.take());
         drop(state);
@@ -205,6 +209,10 @@ impl HoldsJobs for Pool {
     fn unfinished(&self) -> usize {
         let state = lock(&self.state);
         state.abandoned + state.queues.iter().map(|queue| queue.unfinished()).sum::<usize>()
+    }
+
+    fn interrupt(&self, now: Instant, returns_at: Instant) {
+        lock(&self.state).queues.iter().for_each(|queue| queue.interrupt(now, returns_at));
     }
 }
 

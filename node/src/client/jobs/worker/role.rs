@@ -50,6 +50,9 @@ impl Role for WorkerRole {
 
     fn work(&mut self, flow: Option<&mut MessageFlow>, now: Instant) {
         let mut state = lock(&self.queue.state);
+        if state.returns_taken_at(self.work.assign).is_some_and(|at| at <= now) {
+            state.return_taken();
+        }
         let Some(flow) = flow else {
             state.keep_leases(None, &self.work, false, now);
             let has_answers_only = state.is_closing && state.taken.is_empty() && state.ended.is_none();
@@ -212,6 +215,7 @@ impl Role for WorkerRole {
             let text = "the connection was lost before the last answers had taken effect: their jobs may be done again";
             has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).of(&self.queue.name).for_good())
         });
+        let why = why.or_else(|| self.queue.outlasted());
         let lost = why.clone().unwrap_or_else(|| Error::new(ErrorKind::Closed, "the worker has ended"));
         self.lost(&lost, false);
         let mut state = lock(&self.queue.state);
@@ -231,11 +235,12 @@ impl Role for WorkerRole {
 
     fn deadline(&self) -> Option<Instant> {
         let state = lock(&self.queue.state);
+        let leases = state.contact.deadline.into_iter().chain(state.returns_taken_at(self.work.assign));
         if let Some(share) = &state.share {
-            return share.deadline.into_iter().chain(state.contact.deadline).min();
+            return leases.chain(share.deadline).min();
         }
         let times =
             [state.gives_back_at(), state.speaks_at(self.work.lease), state.gives_up_at(self.work.lease)];
-        times.into_iter().flatten().chain(state.contact.deadline).min()
+        times.into_iter().flatten().chain(leases).min()
     }
 }

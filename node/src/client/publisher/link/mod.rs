@@ -275,12 +275,15 @@ impl Machine for Link {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let patience = self.streams.iter().filter_map(|stream| stream.patience.deadline());
+        let last_step = self.reconnect.last_step();
+        let patience = self.streams.iter().filter_map(|stream| stream.patience.deadline(last_step));
         patience.chain(self.reconnect.deadline()).chain(self.wake_at).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        for stream in self.streams.iter_mut().filter(|it| it.patience.deadline().is_some_and(|at| at <= now))
+        let last_step = self.reconnect.last_step();
+        for stream in
+            self.streams.iter_mut().filter(|it| it.patience.deadline(last_step).is_some_and(|at| at <= now))
         {
             stream.finish(stream.patience.error(&stream.queue.name));
         }
@@ -319,6 +322,10 @@ impl Machine for Link {
 impl ConnectingMachine for Link {
     fn wants_connect(&self, now: Instant) -> bool {
         self.reconnect.wants_connect(now)
+    }
+
+    fn connecting(&mut self, now: Instant) {
+        self.reconnect.on_connecting(now);
     }
 
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {

@@ -3,7 +3,6 @@
 //! A node's notice is stored before it stops, so the notices are read whenever the running members have changed.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +13,8 @@ use netchan_proto::{Instant, NodeId};
 use super::{Search, connector};
 use crate::driver::Runtime;
 use crate::driver::member_list::ANSWER_TIME;
-use crate::driver::notices::{NOTICE_TIME, Notices};
-use crate::driver::waiting::within;
+use crate::driver::notices::Notices;
+use crate::driver::unless_silent;
 use crate::target::Remote;
 use crate::wake::lock;
 
@@ -79,11 +78,10 @@ impl<Rt: Runtime> Search<Rt> {
         let is_here = Some(replied.node) == self.here || replied.node == self.runtime.node().id();
         let address = replied.addresses.first().filter(|_| !is_here);
         let remote = address.map(|address| Remote { host: address.ip().to_string(), port: address.port() });
-        let asking = async {
-            self.runtime.list_members(remote, Some(&retirement::channel())).await.map_err(io::Error::other)
-        };
-        let found =
-            within(&mut self.runtime.runtime().timer(), NOTICE_TIME, asking).await.unwrap_or_default();
+        let channel = retirement::channel();
+        let asking = self.runtime.list_members(remote, Some(&channel));
+        let found = unless_silent(self.runtime.runtime().timer(), None, asking).await;
+        let found = found.and_then(Result::ok).unwrap_or_default();
         found.iter().filter(|member| member.state.is_running()).map(|member| member.node).collect()
     }
 }
