@@ -11,6 +11,7 @@ mod pubsub;
 mod relay;
 mod source;
 mod subject;
+mod window;
 
 pub use self::bridge::{Bridge, Event};
 pub use self::connection::{Nats, NatsBuilder, NatsSubscription};

@@ -85,6 +85,11 @@ impl Message {
         self.payload.len() + if lines > 0 { lines + "NATS/1.0\r\n\r\n".len() } else { 0 }
     }
 
+    /// About the bytes that it takes on a link. The command and the subject can outweigh a small payload.
+    pub(crate) fn wire_size(&self) -> usize {
+        "HPUB  0 0\r\n\r\n".len() + self.subject.len() + self.size()
+    }
+
     /// Checks that NATS delivers the message unchanged.
     pub(crate) fn check(&self, max_size: usize) -> Result<()> {
         subject::check(&self.subject)?;

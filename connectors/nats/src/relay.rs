@@ -12,6 +12,7 @@ use crate::message::Message;
 use crate::pubsub::{PubSub, Subscription};
 use crate::source::{Outgoing, Source};
 use crate::subject;
+use crate::window::Window;
 
 /// Records that are read at a time.
 const BATCH: usize = 256;
@@ -42,13 +43,15 @@ impl Bridge {
     }
 
     async fn publish_all(&self, pubsub: &impl PubSub, source: &mut Source<'_>) -> Result<()> {
-        let mut outage = Outage::default();
+        let (mut outage, mut window) = (Outage::default(), Window::new());
         while !source.has_ended() {
             let before = source.confirmed;
-            match self.publish_arrived(pubsub, source).await {
+            match self.publish_arrived(pubsub, source, &mut window).await {
                 Ok(()) if source.confirmed == before => {}
                 Ok(()) => outage = Outage::default(),
                 Err(error @ Error::Unavailable(_)) => {
+                    // The link may have become too slow for the window.
+                    window = Window::new();
                     source.seek(source.confirmed);
                     if !outage.retries(self, error).await? {
                         break;
@@ -61,28 +64,37 @@ impl Bridge {
         Ok(())
     }
 
-    /// Waits for records, publishes those that arrive without a pause, and flushes.
-    async fn publish_arrived(&self, pubsub: &impl PubSub, source: &mut Source<'_>) -> Result<()> {
-        let (mut count, mut end) = (0, source.confirmed);
+    /// Waits for records, publishes those that arrive without a pause and fit the window, and flushes.
+    async fn publish_arrived(
+        &self,
+        pubsub: &impl PubSub,
+        source: &mut Source<'_>,
+        window: &mut Window,
+    ) -> Result<()> {
+        let mut batch = source.next(BATCH, window.bytes()).await;
+        let (began, mut count, mut bytes, mut end) = (Instant::now(), 0, 0, source.confirmed);
         let publishing = async {
-            let mut batch = source.next(BATCH).await;
-            let began = Instant::now();
             while !batch.is_empty() {
                 for Outgoing { message, offset, end: next } in std::mem::take(&mut batch) {
+                    bytes += message.wire_size();
                     pubsub.publish(message).await.map_err(|error| match error {
                         Error::Invalid(why) => Error::Record { offset, why },
                         error => error,
                     })?;
                     (count, end) = (count + 1, next);
                 }
-                if !source.has_ended() && began.elapsed() < FLUSH_EVERY {
-                    batch = source.next(BATCH).now_or_never().unwrap_or_default();
+                if !source.has_ended() && bytes < window.bytes() && began.elapsed() < FLUSH_EVERY {
+                    batch = source.next(BATCH, window.bytes() - bytes).now_or_never().unwrap_or_default();
                 }
             }
             Ok(())
         };
         let result = publishing.await;
         pubsub.flush().await?;
+        // Without a message, a flush does not ask the system, and its time says nothing.
+        if count > 0 {
+            window.on_flushed(bytes, began.elapsed());
+        }
         source.confirmed = end;
         self.count(count);
         result

@@ -59,28 +59,29 @@ impl<'a> Source<'a> {
         (self.confirmed, self.end) = (to, None);
     }
 
-    /// Returns the next records, or none at the end or when a commit is due. Cancel safe.
-    pub(crate) async fn next(&mut self, most: usize) -> Vec<Outgoing> {
+    /// Returns the next records, or none at the end or when a commit is due. It stops at `most` records, and with the one that
+    /// reaches `most_bytes`. Cancel safe.
+    pub(crate) async fn next(&mut self, most: usize, most_bytes: usize) -> Vec<Outgoing> {
         let (stopped, commit) = (self.bridge.stopped(), sleep_until(self.next_commit));
         let has_progress = self.confirmed != self.committed;
         tokio::select! {
             biased;
             () = stopped => self.end = Some(Ok(())),
-            batch = poll_fn(|cx| self.poll_batch(cx, most)) => return batch,
+            batch = poll_fn(|cx| self.poll_batch(cx, most, most_bytes.min(BATCH_BYTES))) => return batch,
             () = commit, if has_progress => {}
         }
         Vec::new()
     }
 
-    fn poll_batch(&mut self, cx: &mut Context<'_>, most: usize) -> Poll<Vec<Outgoing>> {
+    fn poll_batch(&mut self, cx: &mut Context<'_>, most: usize, most_bytes: usize) -> Poll<Vec<Outgoing>> {
         report_events(self.bridge, &mut self.receiver, cx);
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while !self.has_ended() && batch.len() < most && bytes < BATCH_BYTES {
+        while !self.has_ended() && batch.len() < most && bytes < most_bytes {
             match self.poll_record(cx) {
                 Poll::Pending if batch.is_empty() => return Poll::Pending,
                 Poll::Pending => break,
                 Poll::Ready(Ok(Some(outgoing))) => {
-                    bytes += outgoing.message.size();
+                    bytes += outgoing.message.wire_size();
                     batch.push(outgoing);
                 }
                 Poll::Ready(end) => self.end = Some(end.map(drop)),

@@ -315,7 +315,7 @@ impl Writer<'_> {
                 biased;
                 answer = session.next(&mut acks), if sent > acked => answer,
                 error = session.ended() => return Err(error),
-                batch = self.source.next(MAX_WINDOW / 4), if has_room && !self.source.has_ended() => {
+                batch = self.source.next(MAX_WINDOW / 4, MAX_BYTES), if has_room && !self.source.has_ended() => {
                     self.bytes += batch.iter().map(|record| record.message.size()).sum::<usize>();
                     self.unconfirmed.extend(batch);
                     continue;
