@@ -71,7 +71,7 @@ pub trait ConnectingMachine: Machine {
         self.wants_connect(now)
     }
 
-    /// An attempt to connect has begun, or has come a step further. The time to give up counts from here until the attempt fails.
+    /// The peer has accepted an attempt to connect. The time to give up counts from here until the attempt fails.
     fn connecting(&mut self, _now: Instant) {}
 
     /// A byte stream is connected. `side` is this program's side of it. `trusted`: only this machine's user can be the peer, so no

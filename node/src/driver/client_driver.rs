@@ -77,7 +77,6 @@ impl<Rt: Runtime> ClientLink<Rt> {
         match &mut self.link {
             Link::Down if machine.wants_connect(now) => {
                 (self.link, self.is_accepted) = (Link::Connecting((self.connector)()), false);
-                machine.connecting(now);
                 return Poll::Ready(());
             }
             Link::Down => {}

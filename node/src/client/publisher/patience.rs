@@ -5,7 +5,7 @@ use std::time::Duration;
 use netchan_proto::Instant;
 use netchan_proto::limits::PEER_TIMEOUT;
 
-use crate::client::reconnect::{GiveUp, given_up};
+use crate::client::reconnect::{GiveUp, Reconnect, given_up};
 use crate::error::{Error, Subject};
 
 /// The time within which a node that reads its connection shows that it is alive.
@@ -36,10 +36,11 @@ impl Patience {
         self.step_time = PEER_TIMEOUT;
     }
 
-    /// `last_step` is that of the attempt to connect, if one is under way.
-    pub(super) fn deadline(&self, last_step: Option<Instant>) -> Option<Instant> {
+    /// The start of an attempt is no step. Otherwise a peer that never answers would get twice the limit.
+    pub(super) fn deadline(&self, link: &Reconnect) -> Option<Instant> {
         let (since, limit) = self.unreachable_since.zip(self.limit)?;
-        last_step.map(|step| step.plus(limit.max(self.step_time))).max(Some(since.plus(limit)))
+        let time = if link.is_connecting() { limit.max(self.step_time) } else { limit };
+        Some(link.last_step().map_or(since, |step| step.max(since)).plus(time))
     }
 
     /// It has joined a connection that may be dead.

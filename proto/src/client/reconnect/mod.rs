@@ -225,7 +225,7 @@ impl Reconnect {
         self.has_failed = matches!(self.state, State::Waiting { .. } | State::Failed { .. });
     }
 
-    /// Reports that an attempt to connect has begun, or has come a step further, as when TCP is connected and TLS begins.
+    /// Reports that an attempt to connect has come a step further, as when TCP is connected and TLS begins.
     pub fn on_connecting(&mut self, now: Instant) {
         self.connecting = Some(now);
     }
@@ -237,6 +237,12 @@ impl Reconnect {
             State::Up { connection } => (!connection.is_ready()).then(|| connection.last_received()),
             _ => self.connecting,
         }
+    }
+
+    /// Returns true from the time at which an attempt is due until it has failed, or its handshake is complete.
+    #[doc(hidden)]
+    pub fn is_connecting(&self) -> bool {
+        matches!(self.state, State::Due) || self.last_step().is_some()
     }
 
     /// Begins a connection on a new byte stream, and drops an earlier one. The nonce in `config` must be new.

@@ -275,15 +275,15 @@ impl Machine for Link {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let last_step = self.reconnect.last_step();
-        let patience = self.streams.iter().filter_map(|stream| stream.patience.deadline(last_step));
+        let patience = self.streams.iter().filter_map(|stream| stream.patience.deadline(&self.reconnect));
         patience.chain(self.reconnect.deadline()).chain(self.wake_at).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        let last_step = self.reconnect.last_step();
-        for stream in
-            self.streams.iter_mut().filter(|it| it.patience.deadline(last_step).is_some_and(|at| at <= now))
+        for stream in self
+            .streams
+            .iter_mut()
+            .filter(|it| it.patience.deadline(&self.reconnect).is_some_and(|at| at <= now))
         {
             stream.finish(stream.patience.error(&stream.queue.name));
         }
