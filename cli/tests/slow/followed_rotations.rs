@@ -223,6 +223,8 @@ fn a_sender_goes_on_after_its_records_were_truncated_and_says_so_if_the_channel_
     let dir = TestDir::new();
     append(&dir, "s.log", "a\n");
     let sender = dir.spawn("send s --follow s.log --listen none");
+    // If a receiver took the directory first, the sender might be between two connections at the deletion, and would begin again.
+    wait_until("the sender to open the directory", || dir.path("data/socket").exists().then_some(()));
     wait_for(&dir, "s", "a");
     dir.run("truncate s --before now --yes").success();
     append(&dir, "s.log", "b\n");

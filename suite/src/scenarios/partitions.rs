@@ -140,8 +140,9 @@ pub fn the_partition_count_of_a_channel_is_fixed<S: TestRuntime, R: TestRuntime>
         assert_eq!(error.kind(), refused);
     }
     let other = open_all(pair.client.sender(pair.target("x")).partitions(2));
-    R::send_keyed(&other, NewRecord::new("x")).unwrap();
-    assert_eq!(R::flush_all(&other).map_err(kind), Err(refused));
+    // The refusal may arrive before the record is queued, or after it.
+    let sent = R::send_keyed(&other, NewRecord::new("x")).and_then(|_| R::flush_all(&other));
+    assert_eq!(sent.map_err(kind), Err(refused));
 
     // One, some and all partitions.
     let one = open(pair.server.receiver("x@2").from(Start::Earliest));

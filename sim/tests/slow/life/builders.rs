@@ -36,6 +36,11 @@ const EXEMPT: &[(&str, &[&str], &str)] = &[
         &["guest", "listen_if_free"],
         "they only keep a program from the directory or the port, as a running server does",
     ),
+    (
+        "NodeBuilder",
+        &["only_reads"],
+        "it only leaves the owner's file of a shared folder alone, and these disks are not shared",
+    ),
     ("SenderBuilder", &["in_cluster"], NO_CLUSTER),
     ("SenderBuilder", &["partitions", "partitioned"], NO_PARTITIONS),
     ("ReceiverBuilder", &["over", "accept_on"], NO_STREAMS),

@@ -68,6 +68,9 @@ pub(crate) async fn live<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     };
     let holding = counts.cut("Node::hold", DropAfter::random(&mut rng), A::future(node.hold())).await;
     assert!(holding.ready().is_none_or(|holds| holds.unwrap()));
+    let checking = A::future(node.check_directory());
+    let checked = counts.cut("Node::check_directory", DropAfter::random(&mut rng), checking).await;
+    assert!(checked.ready().is_none_or(|checked| checked.is_ok()));
     let bucket =
         counts.cut("Node::bucket_status", DropAfter::random(&mut rng), A::future(node.bucket_status("")));
     assert!(bucket.await.ready().is_none_or(|status| status.unwrap().is_none()));
