@@ -8,6 +8,7 @@ pub(crate) mod deletion;
 mod failure;
 pub mod holders;
 pub mod jobs;
+pub(crate) mod locate;
 pub mod pattern;
 pub(crate) mod payloads;
 pub mod publisher;

@@ -115,6 +115,11 @@ impl Cluster {
         done
     }
 
+    /// Returns true if it knows another running member.
+    pub(crate) fn has_members(&self) -> bool {
+        lock(&self.0.state).members.members().next().is_some()
+    }
+
     /// Has the driver's task woken when there is something to send.
     pub(crate) fn set_driver(&self, waker: &Waker) {
         self.0.driver.set(waker);

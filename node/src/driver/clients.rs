@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::LogInfo;
-use netchan_proto::wire::{List, NamePrefix, Reply, Request};
+use netchan_proto::wire::{List, ListMembers, MemberInfo, NamePrefix, Reply, Request};
+use netchan_proto::{ChannelName, LogInfo, NodeId};
 
 use crate::client::jobs::{Closing, JobClient, Role};
 use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page, only_reads};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::machine::Machine;
 use crate::sync::Mutex;
 use crate::target::{Names, Remote, host_without_port, missing_port};
@@ -70,7 +70,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Sends a request to `remote`. Returns the replies, and the address at which it was reached: its name may stand for others
     /// too.
-    pub(super) async fn request_at(
+    async fn request_at(
         self: Arc<Self>,
         request: Request,
         remote: Remote,
@@ -89,6 +89,36 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let replies = drive(self, request, connector, PendingRequest::take_replies).await?;
         let address = *lock(&reached);
         Ok((replies, address))
+    }
+
+    /// The nodes as `remote` or this machine's node knows them, and the address at which `remote` was reached.
+    pub(super) async fn ask_for_members(
+        self: Arc<Self>,
+        remote: Option<Remote>,
+        channel: Option<ChannelName>,
+    ) -> Result<(Vec<MemberInfo>, Option<SocketAddr>), Error> {
+        let mut asked = ListMembers { after: NodeId::NONE, channel };
+        let (node, mut members) = (self.node(), Vec::new());
+        while remote.is_none()
+            && let Ok(reply) = node.members(&asked)
+        {
+            members.extend(reply.members);
+            match members.last().filter(|_| reply.more) {
+                Some(last) => asked.after = last.node,
+                None => return Ok((members, None)),
+            }
+        }
+        let (pages, replied) = match remote {
+            Some(remote) => self.request_at(Request::Members(asked), remote).await?,
+            None => (self.request(Request::Members(asked), None).await?, None),
+        };
+        for page in pages {
+            match page {
+                Reply::Members(page) => members.extend(page.members),
+                reply => return Err(Error::new(ErrorKind::Protocol, format!("unexpected reply: {reply:?}"))),
+            }
+        }
+        Ok((members, replied))
     }
 
     /// This node's own state, if it owns the data directory. A connection to itself would change what it reports.

@@ -2,7 +2,7 @@
 //! listens.
 
 mod list;
-pub(super) mod search;
+mod search;
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -98,7 +98,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Connects to the first of the addresses of a member of the cluster.
     pub(super) async fn dial_member(
-        self: &Arc<Self>,
+        self: Arc<Self>,
         addresses: Vec<SocketAddr>,
     ) -> Result<Connected<Rt::Stream>, DisconnectReason> {
         let member = addresses.first().map(ToString::to_string).unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Drives the state machines of [`client`](crate::client) and [`server`](crate::server): moves bytes between them and a
 //! runtime's streams, keeps their deadlines, and runs their blocking jobs.
 //!
-//! Owns the [`Runtime`] trait, which is all that a runtime has to implement, and the loop that polls a machine. Knows
-//! nothing of records, and nothing of the handles that programs hold.
+//! Owns the [`Runtime`] trait, which is all that a runtime has to implement, and the loop that polls a machine. It also
+//! owns TLS, the sockets of a member, and the task that stores and reads retirement notices. It knows nothing of the handles that programs hold.
 
 mod carry;
 pub(crate) mod client_driver;
@@ -17,7 +17,6 @@ pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
 mod lan;
 mod links;
-mod member_list;
 pub(crate) mod node_runtime;
 mod notices;
 pub(crate) mod pattern_driver;
@@ -27,6 +26,7 @@ mod relay;
 pub(crate) mod retire;
 pub(crate) mod route;
 pub(crate) mod runtime;
+mod searches;
 mod silence;
 mod spare_buffers;
 pub(crate) mod stream_driver;
@@ -41,7 +41,6 @@ mod write_vectored;
 pub use self::node_runtime::Left;
 pub use self::node_runtime::{NodeRuntime, ShutdownReport};
 pub use self::read_size::ReadSize;
-pub use self::route::Located;
 pub use self::runtime::{
     Accepted, BoxFuture, ConnectWith, Connected, Connector, Datagrams, FAR_FUTURE, FromStream, Keepalive,
     Runtime, TaskHandle, Timer,
@@ -50,6 +49,7 @@ pub use self::runtime::{
 pub use self::silence::unless_silent;
 pub use self::tls::TlsMode;
 pub use self::write_vectored::write_vectored;
+pub use crate::client::locate::Located;
 #[cfg(windows)]
 #[doc(hidden)]
 pub use crate::os::windows::{bind_tcp, bind_udp, socket_pair, socket_pair_through};

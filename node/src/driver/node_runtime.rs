@@ -35,7 +35,6 @@ use crate::core::tokens::{AcceptedTokens, CurrentTokens};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
 use crate::driver::links::Pools;
-use crate::driver::member_list::Named;
 use crate::driver::spare_buffers::SpareBuffers;
 use crate::driver::stream_driver::StreamDriver;
 use crate::driver::tasks::Tasks;
@@ -171,7 +170,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Nodes of the local network.
     neighbours: Mutex<Vec<SocketAddr>>,
     pub(super) look_ups: Arc<LookUps<Rt::TaskHandle>>,
-    pub(super) named: Mutex<Named>,
+    pub(super) searches: Mutex<crate::client::locate::Shared>,
     pub(super) pools: Pools,
     looks_around: AtomicBool,
     /// A warning that no member can be reached was given.
@@ -236,7 +235,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             late_datagrams: Mutex::default(),
             neighbours: Mutex::default(),
             look_ups: Arc::default(),
-            named: Mutex::default(),
+            searches: Mutex::default(),
             pools: Pools::default(),
             looks_around: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),

@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const ANNOUNCE_TIME: Duration = Duration::from_secs(60);
 /// The same during a shutdown, which must fit the time that a container gets.
 const CORRECTION_TIME: Duration = Duration::from_secs(10);
-/// The time that a further seed gets once one has the notice.
+/// The least time that a further seed gets once one has the notice. It gets as long as that one took, since it may be as far away.
 const SPARE_TIME: Duration = Duration::from_secs(2);
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
@@ -134,12 +134,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let mut telling: Vec<_> = seeds.into_iter().map(|seed| Box::pin(self.tell(seed, &notice))).collect();
         let mut told =
             Err(Error::new(ErrorKind::Config, "name another, permanent node of the cluster to join"));
-        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(time));
+        let (mut timer, began) = (self.runtime().timer(), self.now());
+        let mut until = began.plus(time);
         poll_fn(|cx| {
             telling.retain_mut(|telling| {
                 let Poll::Ready(stored) = telling.as_mut().poll(cx) else { return true };
                 match stored {
-                    Ok(true) => (told, until) = (Ok(()), until.min(timer.now().plus(SPARE_TIME))),
+                    Ok(true) => {
+                        let now = timer.now();
+                        (told, until) = (Ok(()), until.min(now.plus(SPARE_TIME.max(now.since(began)))));
+                    }
                     Err(error) if told.is_err() => told = Err(error),
                     _ => {}
                 }

@@ -60,6 +60,12 @@ pub(super) fn poll_attempt<T>(poll: impl FnOnce() -> T) -> (T, bool) {
     (polled, SIGNS.replace(before).has_more(Sign::Accepted, before))
 }
 
+/// Polls some work, and returns whether a peer of its connections was heard meanwhile.
+pub(super) fn poll_heard<T>(poll: impl FnOnce() -> T) -> (T, bool) {
+    let before = SIGNS.get();
+    (poll(), SIGNS.get().has_more(Sign::Heard, before))
+}
+
 /// Runs `work` until the connections that it drives have brought no byte for the time of `wait`, and returns `None` then. By default that is
 /// 15 seconds, or 10 while connections are refused.
 pub async fn unless_silent<T>(

@@ -6,7 +6,8 @@ use netchan_proto::{CursorName, LogId, Position};
 
 use super::Node;
 use crate::api::time_limit::RunInTime;
-use crate::driver::route::{ByName, Destination};
+use crate::client::locate::ByName;
+use crate::driver::route::Destination;
 use crate::driver::{Located, Runtime};
 use crate::error::Error;
 #[cfg(doc)]

@@ -6,7 +6,8 @@ use std::time::Duration;
 use netchan_proto::ChannelName;
 use netchan_proto::wire::{List, NamePrefix, Request};
 
-use super::search::{Probe, first_found, patience};
+use super::search::{Probe, first_found};
+use crate::client::locate::patience;
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::{Replaced, drive};
 use crate::driver::{Connected, Connector, NodeRuntime, Runtime};

@@ -1,79 +1,36 @@
-//! The search for the node that serves a client now, among several that may (spec/27-takeover.md).
-//!
-//! Each is asked on its own schedule, so that a frozen one holds up no other.
+//! Runs a [`Race`] among the addresses of a list.
 
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use netchan_proto::Instant;
-
+use crate::client::locate::Race;
 use crate::driver::{BoxFuture, Timer};
 use crate::error::Error;
 
-/// The time that a probe runs alone before the next one begins too, and the pause before one that has failed is repeated.
-const PROBE_PAUSE: Duration = Duration::from_millis(250);
-/// The time that probes are repeated without a back-off, which would add up to 5 s to a takeover.
-const TAKEOVER_PATIENCE: Duration = Duration::from_secs(15);
-
 /// Asks one candidate whether it serves.
-pub(in crate::driver) type Probe<T> = Box<dyn Fn() -> BoxFuture<Result<T, Error>> + Send>;
-
-/// The time to search after so many searches in a row have failed. The first one ends at once, so that the program learns why.
-pub(in crate::driver) fn patience(failures: u32) -> Duration {
-    if failures == 1 { TAKEOVER_PATIENCE } else { Duration::ZERO }
-}
-
-struct Candidate<T> {
-    probe: Probe<T>,
-    running: Option<BoxFuture<Result<T, Error>>>,
-    /// The time of the next probe, unless one is under way.
-    due: Instant,
-    failure: Option<Error>,
-}
+pub(super) type Probe<T> = Box<dyn Fn() -> BoxFuture<Result<T, Error>> + Send>;
 
 /// The result of the first probe that succeeds. Earlier ones have a head start.
 ///
 /// # Errors
 /// The last error of each, once all have failed and `patience` is over.
-pub(in crate::driver) async fn first_found<T>(
+pub(super) fn first_found<T>(
     probes: Vec<Probe<T>>,
     patience: Duration,
     mut timer: impl Timer,
-) -> Result<T, Vec<Error>> {
-    let began = timer.now();
-    let candidate = |(probe, turn)| Candidate {
-        probe,
-        running: None,
-        due: began.plus(PROBE_PAUSE * turn),
-        failure: None,
-    };
-    let mut candidates: Vec<_> = probes.into_iter().zip(0u32..).map(candidate).collect();
-    poll_fn(|cx| {
-        let (now, mut have_failed) = (timer.now(), true);
-        for Candidate { probe, running, due, failure } in &mut candidates {
-            if running.is_none() && (*due <= now || (have_failed && failure.is_none())) {
-                *running = Some(probe());
+) -> impl Future<Output = Result<T, Vec<Error>>> {
+    let mut race = Race::new(probes.len(), patience, timer.now());
+    poll_fn(move |cx| {
+        loop {
+            if let Poll::Ready(found) =
+                race.poll(timer.now(), |index| probes[index](), |probe| probe.as_mut().poll(cx))
+            {
+                return Poll::Ready(found);
             }
-            match running.as_mut().map(|running| running.as_mut().poll(cx)) {
-                Some(Poll::Ready(Ok(found))) => return Poll::Ready(Ok(found)),
-                Some(Poll::Ready(Err(error))) => {
-                    (*running, *due, *failure) = (None, now.plus(PROBE_PAUSE), Some(error));
-                }
-                _ => {}
-            }
-            have_failed &= failure.is_some();
+            ready!(timer.poll(race.deadline(), cx));
         }
-        if have_failed && now.since(began) >= patience {
-            return Poll::Ready(Err(candidates.drain(..).filter_map(|it| it.failure).collect()));
-        }
-        let due = candidates.iter().filter(|it| it.running.is_none()).map(|it| it.due).min();
-        if timer.poll(due, cx).is_ready() {
-            cx.waker().wake_by_ref();
-        }
-        Poll::Pending
     })
-    .await
 }
 
 #[cfg(test)]
@@ -83,6 +40,7 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
+    use crate::client::locate::patience;
     use crate::driver::connect::tests::Clock;
     use crate::error::ErrorKind;
 

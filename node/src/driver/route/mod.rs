@@ -1,9 +1,7 @@
 //! Decides which node a client connects to. A [`Destination`] and a [`Wish`] give a [`Route`] to one node, or the [`Roster`] of all.
 //!
-//! The program's own streams come first, then the address in the target. For a name alone, [`finder`] asks the cluster, and [`choice`]
-//! decides among the answers.
+//! The program's own streams come first, then the address in the target. For a name alone, a [`Locator`] decides.
 
-mod choice;
 mod finder;
 mod roster;
 
@@ -13,10 +11,9 @@ use netchan_proto::wire::Request;
 use netchan_proto::{ChannelName, CursorName, Partitions, Side};
 
 use self::finder::Finder;
-pub use self::finder::Located;
-pub(crate) use self::finder::{ByName, IfMissing};
 pub(crate) use self::roster::Roster;
 use crate::client::chosen_log::ChosenLog;
+use crate::client::locate::{ByName, Locate, Located, Locator, SameMember, Vacancy};
 use crate::client::request::PendingRequest;
 use crate::core::groups::DEFAULT_GROUP;
 use crate::driver::client_driver::drive;
@@ -58,21 +55,23 @@ impl<Rt: Runtime> Destination<Rt> {
             return Ok(Route { runtime, way: Way::Streams(streams), chosen });
         }
         runtime.require_port(&text).await?;
-        let following =
-            |name| Way::Node(remote.clone(), Finder::starting_at(&runtime, remote.as_ref(), name, &chosen));
         let way = match wish {
-            Wish::Receive(wanted) if remote.is_none() => Way::Found(Finder::new(&runtime, wanted, &chosen)),
-            Wish::Receive(wanted) if wanted.is_pattern => following(wanted.name),
+            Wish::Receive(wanted) if remote.is_none() => {
+                Way::Found(Finder::new(&runtime, Locator::new(wanted, &chosen)))
+            }
+            Wish::Receive(ByName { name, is_pattern: true, .. }) => {
+                Way::following(&runtime, remote, name, &chosen).await
+            }
             Wish::Node | Wish::Receive(_) => Way::Node(remote, None),
-            Wish::Send(name) if remote.is_some() => following(name),
             Wish::Send(name) => {
                 // Of several holders, it takes the one that workers choose.
-                let cursor = Some(CursorName::new(DEFAULT_GROUP)?);
-                let finder = Finder::new(&runtime, ByName { cursor, ..ByName::new(name.clone()) }, &chosen);
-                match finder.choose_member().await? {
+                let wanted =
+                    ByName { cursor: Some(CursorName::new(DEFAULT_GROUP)?), ..ByName::new(name.clone()) };
+                let (finder, mut vacancy) =
+                    (Finder::new(&runtime, Locator::new(wanted, &chosen)), Vacancy::default());
+                match remote.is_none() && finder.search(move |cx, locator| vacancy.poll(cx, locator)).await? {
                     true => Way::Found(finder),
-                    false if runtime.has_storage() => following(name),
-                    false => return Err(finder.no_holder()),
+                    false => Way::following(&runtime, remote, name, &chosen).await,
                 }
             }
         };
@@ -96,7 +95,9 @@ impl<Rt: Runtime> Destination<Rt> {
     /// See [`Node::locate`](crate::Node::locate).
     pub(crate) async fn locate(self, wanted: ByName) -> Result<Located, Error> {
         self.runtime.require_port(&self.text).await?;
-        Finder::new(&self.runtime, wanted, &ChosenLog::default()).locate(self.remote).await
+        let locator = Locator::new(wanted, &ChosenLog::default());
+        let mut locate = Locate::new(self.remote, &locator);
+        self.runtime.search(move |cx| locate.poll(cx, &locator)).await
     }
 }
 
@@ -115,6 +116,23 @@ enum Way<Rt: Runtime> {
     Node(Option<Remote>, Option<Arc<Finder<Rt>>>),
     /// They lead to a holder of the name.
     Found(Arc<Finder<Rt>>),
+}
+
+impl<Rt: Runtime> Way<Rt> {
+    /// Begins at `remote` or on this machine, with a finder if a member may take over from there.
+    async fn following(
+        runtime: &Arc<NodeRuntime<Rt>>,
+        remote: Option<Remote>,
+        name: ChannelName,
+        chosen: &ChosenLog,
+    ) -> Way<Rt> {
+        let Some(locator) = Locator::starting_at(remote.as_ref(), name, chosen) else {
+            return Way::Node(remote, None);
+        };
+        let finder = Finder::new(runtime, locator);
+        let may_move = finder.search(|cx, locator| locator.poll_may_move(cx)).await;
+        Way::Node(remote, may_move.then_some(finder))
+    }
 }
 
 impl<Rt: Runtime> Route<Rt> {
@@ -162,10 +180,14 @@ impl<Rt: Runtime> Route<Rt> {
         let way = match &self.way {
             Way::Streams(streams) => Way::Streams(streams.clone()),
             Way::Node(remote, None) => Way::Node(remote.clone(), None),
-            Way::Node(remote, Some(_)) => {
-                Way::Node(remote.clone(), Finder::starting_at(&runtime, remote.as_ref(), name, &chosen))
+            Way::Node(remote, Some(_)) => Way::following(&runtime, remote.clone(), name, &chosen).await,
+            Way::Found(whole) => {
+                let locator = Locator::new(ByName::new(name), &chosen);
+                let mut same = SameMember::new(&lock(&whole.locator), &locator);
+                let finder = Finder::new(&runtime, locator);
+                finder.search(move |cx, locator| same.poll(cx, locator)).await?;
+                Way::Found(finder)
             }
-            Way::Found(finder) => Way::Found(finder.on_same_member(name, &chosen).await?),
         };
         Ok(Route { runtime, way, chosen })
     }

@@ -1,8 +1,5 @@
 //! Chooses among the members that have a channel of one name. This is pure: their answers go in, and a holder or an error comes out.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
@@ -13,43 +10,43 @@ use crate::error::{Error, ErrorKind};
 
 /// Where a connection leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(crate) enum Place {
     Here,
     Member { addresses: Vec<SocketAddr>, node: NodeId },
 }
 
 impl Place {
-    pub(super) fn node(&self) -> Option<NodeId> {
+    pub(crate) fn node(&self) -> Option<NodeId> {
         if let Place::Member { node, .. } = self { Some(*node) } else { None }
     }
 
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         if let Place::Member { addresses, .. } = self { addresses.clone() } else { Vec::new() }
     }
 }
 
 /// A node's answer about the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Holding {
+pub(crate) struct Holding {
     /// The node that answered, which may not be the one that is listed with these addresses.
-    pub(super) node: NodeId,
-    pub(super) addresses: Vec<SocketAddr>,
+    pub(crate) node: NodeId,
+    pub(crate) addresses: Vec<SocketAddr>,
     /// Its log, or that of the first partition. `None` if there is none, or the node does not say.
-    pub(super) log: Option<LogId>,
+    pub(crate) log: Option<LogId>,
     /// The node has said that there is no such log.
-    pub(super) is_missing: bool,
-    pub(super) partitions: Option<Partitions>,
+    pub(crate) is_missing: bool,
+    pub(crate) partitions: Option<Partitions>,
     /// When the wanted cursor was created, if the node has it.
-    pub(super) cursor: Option<Timestamp>,
+    pub(crate) cursor: Option<Timestamp>,
 }
 
 impl Holding {
     /// That of a node that has told nothing.
-    pub(super) fn unknown(node: NodeId, addresses: Vec<SocketAddr>) -> Holding {
+    pub(crate) fn unknown(node: NodeId, addresses: Vec<SocketAddr>) -> Holding {
         Holding { node, addresses, log: None, is_missing: false, partitions: None, cursor: None }
     }
 
-    pub(super) fn place(&self) -> Place {
+    pub(crate) fn place(&self) -> Place {
         if self.addresses.is_empty() {
             return Place::Here;
         }
@@ -59,11 +56,11 @@ impl Holding {
 
 /// The result of asking one member.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// The node that the cluster lists at these addresses.
-    pub(super) listed: NodeId,
-    pub(super) addresses: Vec<SocketAddr>,
-    pub(super) holding: Result<Holding, Error>,
+    pub(crate) listed: NodeId,
+    pub(crate) addresses: Vec<SocketAddr>,
+    pub(crate) holding: Result<Holding, Error>,
 }
 
 impl Answer {
@@ -78,18 +75,18 @@ impl Answer {
 
 /// All that is known for a choice, in any order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answers {
+pub(crate) struct Answers {
     /// The answers of members that are listed with the channel.
-    pub(super) holders: Vec<Answer>,
+    pub(crate) holders: Vec<Answer>,
     /// The answers of other running members.
-    pub(super) others: Vec<Answer>,
+    pub(crate) others: Vec<Answer>,
     /// The addresses of members that have failed or left.
-    pub(super) gone: BTreeSet<SocketAddr>,
+    pub(crate) gone: BTreeSet<SocketAddr>,
 }
 
 /// The holder that a client prefers. If there is no such holder, it takes the first.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Preference {
+pub(crate) enum Preference {
     /// The one with the lowest id.
     First,
     /// The one that has had the client's cursor for longest.
@@ -102,7 +99,7 @@ pub(super) enum Preference {
 ///
 /// # Errors
 /// That holder has not answered, or the position or the cursor may belong to a member that cannot be asked now.
-pub(super) fn choose(preference: Preference, answers: &Answers) -> Result<Option<Holding>, Error> {
+pub(crate) fn choose(preference: Preference, answers: &Answers) -> Result<Option<Holding>, Error> {
     let mut holders: Vec<_> = answers.holders.iter().collect();
     holders.sort_by_key(|answer| answer.listed);
     let first = || match holders.first() {

@@ -1,8 +1,12 @@
 //! Properties of the choice, over seeded random answers.
 
-use fastrand::Rng;
+use std::net::SocketAddr;
 
-use super::*;
+use fastrand::Rng;
+use netchan_proto::{LogId, NodeId, Timestamp};
+
+use crate::client::locate::choice::*;
+use crate::error::{Error, ErrorKind};
 
 const WANTED: LogId = LogId([1; 16]);
 const PREFERENCES: [Preference; 3] = [Preference::First, Preference::Cursor, Preference::Log(WANTED)];

@@ -1,0 +1,103 @@
+//! What a search knows about this machine without asking a node.
+
+use std::net::SocketAddr;
+
+use netchan_proto::NodeId;
+
+use super::Step;
+use crate::target::Remote;
+
+/// The node's settings and state, which the driver reads again for each step.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Facts {
+    /// The id of this program's node.
+    pub(crate) id: Option<NodeId>,
+    /// A name without an address can mean a channel of this machine.
+    pub(crate) has_storage: bool,
+    pub(crate) has_data_dir: bool,
+    /// This program has the channels, and not another one of this machine.
+    pub(crate) has_store: bool,
+    /// This program has joined a cluster.
+    pub(crate) is_member: bool,
+    /// As a member, it knows another one.
+    pub(crate) has_fellows: bool,
+    /// It looks for nodes in the local network.
+    pub(crate) has_lan: bool,
+    /// The nodes that the settings name.
+    pub(crate) seeds: Vec<Remote>,
+    /// The nodes that were found in the local network.
+    pub(crate) neighbours: Vec<SocketAddr>,
+}
+
+/// What other programs, and earlier runs, have left in the data directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Files {
+    /// The nodes of the cluster that another program of this machine has joined.
+    pub(crate) seeds: Vec<Remote>,
+    /// The text of the file `members`: on each line a node's id or the word `seed`, and an address.
+    pub(crate) members: String,
+}
+
+impl Files {
+    /// The seeds and the members that this machine's member knew when it last ran.
+    pub(super) fn remembered(&self) -> impl Iterator<Item = Remote> {
+        self.members.lines().filter_map(|line| line.split_once(' ')?.1.parse().ok())
+    }
+
+    /// Only the members, with their ids.
+    pub(super) fn remembered_members(&self) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+        let lines = self.members.lines().filter_map(|line| line.split_once(' '));
+        lines.filter_map(|(node, address)| Some((node.parse().ok()?, address.parse().ok()?)))
+    }
+}
+
+impl Facts {
+    /// Returns false if the files can add nothing: a member that holds the directory writes them itself.
+    pub(super) fn needs_files(&self) -> bool {
+        self.has_data_dir && !(self.has_store && self.is_member)
+    }
+
+    /// Returns true if the node can ask for members by its own settings.
+    pub(crate) fn has_cluster(&self) -> bool {
+        self.is_member || self.has_lan || !self.seeds.is_empty()
+    }
+}
+
+impl Step<'_> {
+    /// The nodes to ask for members apart from this machine's: those of the settings, of the local network, and of the cluster that
+    /// another program of this machine has joined.
+    pub(super) fn other_nodes(&self) -> Vec<Remote> {
+        let neighbours = self.facts.neighbours.iter().copied().map(remote_of);
+        let mut others = Vec::new();
+        for other in self.facts.seeds.iter().cloned().chain(neighbours).chain(self.files().seeds.clone()) {
+            if !others.contains(&other) {
+                others.push(other);
+            }
+        }
+        others
+    }
+
+    /// Returns true if there is a node to ask for members right now.
+    pub(super) fn knows_cluster(&self) -> bool {
+        self.facts.is_member || !self.other_nodes().is_empty()
+    }
+
+    /// Also true if nodes may still be found, or if the program that holds the data directory is a member.
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.facts.has_lan || self.knows_cluster() || !self.files().members.is_empty()
+    }
+
+    /// Returns true if another program has this machine's channels, from which a member may take them over.
+    pub(super) fn is_guest_in_cluster(&self) -> bool {
+        self.facts.has_storage && !self.facts.has_store && self.is_in_cluster()
+    }
+
+    /// Returns true if this program has this machine's channels, and has nobody to ask for others.
+    pub(super) fn is_alone(&self) -> bool {
+        self.facts.has_store && !self.knows_cluster()
+    }
+}
+
+pub(super) fn remote_of(address: SocketAddr) -> Remote {
+    Remote { host: address.ip().to_string(), port: address.port() }
+}

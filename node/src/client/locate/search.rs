@@ -1,0 +1,196 @@
+//! Looks for the members that have a channel until there is one, or until the channel counts as missing.
+//!
+//! ```text
+//!      +------------------------ CheckingHere <-- Pausing <-- Idle
+//!      v                                             ^          ^
+//!   Looking --nobody, or an error--------------------+          |
+//!    |  |  \--there is no cluster to ask------------------------+
+//!    |  \--nobody, and the time is over--> Listing --> Measuring --all have said no--> missing
+//!    |                                                     \--otherwise--> Looking
+//!    \--holders--> Confirming --> the holders, or none if this machine has the channel by now
+//! ```
+
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use netchan_proto::wire::{MemberInfo, MemberState};
+use netchan_proto::{ChannelName, Instant};
+
+use super::exchange::Call;
+use super::holders::measure;
+use super::inquiry::{Interview, Survey};
+use super::listing::List;
+use super::{ANSWER_TIME, Holders, Listing, Step, Task, reachable};
+use crate::error::ErrorKind;
+
+/// The first pause between two looks, which then doubles. Members of a local network have mostly answered after it.
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause if this machine's node answers a look. A longer one would delay a receiver that waits for a new channel.
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause if each look connects to another machine, which a shorter one would burden.
+pub(super) const REMOTE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause while no cluster can be asked. Most programs that wait for a channel have none, so they should rarely wake.
+pub(super) const IDLE_PAUSE: Duration = Duration::from_secs(2);
+
+/// When a search that finds nobody ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bound {
+    /// It ends only if this machine gets the channel.
+    Never,
+    /// It ends at this time. The caller goes on looking in another way, so a distant holder is not lost by that.
+    At(Instant),
+    /// The channel then counts as missing, so distant members also get four round trips.
+    Verdict(Instant),
+}
+
+/// Ends with the reachable holders. There are none if this machine has the channel by then, or if the bound is reached. Only a bounded
+/// search fails, if no member could be asked.
+#[derive(Debug)]
+pub(super) struct Search {
+    name: ChannelName,
+    bound: Bound,
+    /// The time since which the members have been asked without a failure.
+    asked_at: Option<Instant>,
+    has_measured: bool,
+    pause: Duration,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    Looking { began: Instant, holders: Box<Holders> },
+    Confirming { found: Vec<MemberInfo>, here: Call },
+    Listing(Listing),
+    Measuring { members: usize, survey: Survey<Interview> },
+    Idle(Instant),
+    Pausing(Instant),
+    CheckingHere(Call),
+    Done(List),
+}
+
+impl Search {
+    pub(super) fn new(name: &ChannelName, bound: Bound, now: Instant) -> Search {
+        let state = look(name, None, now);
+        Search { name: name.clone(), bound, asked_at: None, has_measured: false, pause: FIRST_PAUSE, state }
+    }
+
+    /// A look that `began` at this time has `found` these members.
+    fn after_look(&mut self, found: List, began: Instant, cx: &mut Step<'_>) -> State {
+        let (is_bounded, has_lan) = (self.bound != Bound::Never, cx.facts.has_lan);
+        let error = match found.map(reachable) {
+            Ok(found) if found.is_empty() => return self.after_nobody(began, cx),
+            Ok(found) if is_bounded => return State::Done(Ok(found)),
+            // The wait may have been long, and a channel of this machine comes first.
+            Ok(found) => return State::Confirming { found, here: Call::serves(&self.name) },
+            Err(error) => error,
+        };
+        let has_no_cluster = error.kind() == ErrorKind::Unsupported && cx.other_nodes().is_empty();
+        let result = match has_no_cluster {
+            // Another program of this machine may join a cluster later.
+            true if !is_bounded => return State::Idle(cx.now),
+            true if !has_lan => return State::Done(Ok(Vec::new())),
+            // The nodes of the local network take a moment to appear.
+            true => {
+                self.pause = LONGEST_PAUSE;
+                Ok(Vec::new())
+            }
+            // A refusal, as of the token, would come again. In a local network it may be that of a stranger.
+            false if is_bounded && !error.is_retryable() && !has_lan => return State::Done(Err(error)),
+            false => {
+                if !std::mem::replace(&mut cx.shared.has_warned, true) {
+                    tracing::warn!(channel = %self.name, %error, "the cluster cannot be asked for the channel; trying again");
+                }
+                self.pause = IDLE_PAUSE;
+                Err(error)
+            }
+        };
+        match self.bound {
+            // A node that is off can take up all the time, so here the end of the look counts.
+            Bound::At(until) | Bound::Verdict(until) if cx.now >= until => State::Done(result),
+            _ => State::Pausing(cx.now.plus(self.pause)),
+        }
+    }
+
+    fn after_nobody(&mut self, began: Instant, cx: &Step<'_>) -> State {
+        let has_waited = self.asked_at.is_none_or(|at| cx.now.since(at) >= cx.silence(Duration::ZERO));
+        // Only a look that began after the bound has seen all answers that came before it.
+        match self.bound {
+            Bound::At(until) if began >= until => return State::Done(Ok(Vec::new())),
+            // Silence says nothing until it is known how far away the members are.
+            Bound::Verdict(until) if began >= until && !self.has_measured => {
+                return State::Listing(Listing::all());
+            }
+            Bound::Verdict(until) if began >= until && has_waited => return State::Done(Ok(Vec::new())),
+            _ => {}
+        }
+        let connects = !cx.facts.is_member && cx.facts.has_cluster();
+        self.pause = (self.pause * 2).min(if connects { REMOTE_PAUSE } else { LONGEST_PAUSE });
+        State::Pausing(cx.now.plus(self.pause))
+    }
+}
+
+impl Task for Search {
+    type Output = List;
+
+    fn poll(&mut self, cx: &mut Step<'_>) -> Poll<List> {
+        loop {
+            self.state = match &mut self.state {
+                State::Looking { began, holders } => {
+                    let (found, began) = (ready!(holders.poll(cx)), *began);
+                    // After a failure another node may answer, which has to ask the members anew.
+                    self.asked_at = holders.asked_at.filter(|_| found.is_ok());
+                    self.after_look(found, began, cx)
+                }
+                State::Confirming { found, here } => {
+                    let is_here = ready!(here.poll_yes(cx));
+                    State::Done(Ok(if is_here { Vec::new() } else { std::mem::take(found) }))
+                }
+                State::Listing(listing) => {
+                    let mut members = reachable(ready!(listing.poll(cx)).unwrap_or_default());
+                    // The node that replies has spoken for itself, and one without a data directory may not even listen.
+                    members
+                        .retain(|member| member.state == MemberState::Alive && !member.node.is_temporary());
+                    State::Measuring { members: members.len(), survey: measure(&members, &self.name) }
+                }
+                State::Measuring { members, survey } => {
+                    let answers = ready!(cx.limited(ANSWER_TIME, |cx| survey.poll(cx)));
+                    let denials =
+                        answers.iter().flat_map(|it| &it.holding).filter(|it| it.is_missing).count();
+                    self.has_measured = true;
+                    // If each member has said no, there is no silence left to wait for.
+                    match denials == *members {
+                        true => State::Done(Ok(Vec::new())),
+                        false => look(&self.name, self.asked_at, cx.now),
+                    }
+                }
+                State::Idle(until) => {
+                    ready!(cx.wait_until(*until));
+                    ready!(cx.read_files());
+                    self.pause = FIRST_PAUSE;
+                    match cx.other_nodes().is_empty() {
+                        true => State::Idle(cx.now.plus(if cx.facts.has_lan {
+                            LONGEST_PAUSE
+                        } else {
+                            IDLE_PAUSE
+                        })),
+                        false => State::Pausing(cx.now.plus(self.pause)),
+                    }
+                }
+                State::Pausing(until) => {
+                    ready!(cx.wait_until(*until));
+                    // A sender of this machine may have created the channel during the pause.
+                    State::CheckingHere(Call::serves(&self.name))
+                }
+                State::CheckingHere(here) => match ready!(here.poll_yes(cx)) {
+                    true => State::Done(Ok(Vec::new())),
+                    false => look(&self.name, self.asked_at, cx.now),
+                },
+                State::Done(found) => return Poll::Ready(found.clone()),
+            };
+        }
+    }
+}
+
+fn look(name: &ChannelName, asked_at: Option<Instant>, now: Instant) -> State {
+    State::Looking { began: now, holders: Box::new(Holders::new(None, name, asked_at)) }
+}
