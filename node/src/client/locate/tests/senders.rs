@@ -1,0 +1,138 @@
+//! The member that a sender by name chooses, and the answer of `locate`.
+
+use super::*;
+
+fn sender() -> Locator {
+    locator(|wanted| (wanted.if_missing, wanted.cursor) = (IfMissing::Stays, cursor()))
+}
+
+/// The member that is chosen, or 0 if this machine has the channel or is to create it.
+fn choose_with(world: &mut World, locator: &mut Locator) -> Result<u8, String> {
+    let mut vacancy = Vacancy::default();
+    let is_member = world.run(|cx| vacancy.poll(cx, locator)).map_err(|error| error.to_string())?;
+    assert_eq!(locator.chosen.get().is_some(), is_member);
+    Ok(locator.place.as_ref().map_or(0, number_of))
+}
+
+fn choose(world: &mut World) -> Result<u8, String> {
+    choose_with(world, &mut sender())
+}
+
+/// Member 1 has owned a bucket that member 2 follows.
+fn with_vacancy() -> World {
+    let mut world = World::member(2);
+    (world.nodes[1].bucket, world.nodes[1].mood) = (Some("s3://b"), Mood::Down);
+    (world.nodes[2].bucket, world.nodes[2].mood) = (Some("s3://b"), Mood::Follower);
+    world
+}
+
+#[test]
+fn a_sender_takes_an_existing_channel_and_creates_one_only_if_it_can() {
+    assert_eq!(choose(&mut World::member(2).holding(&[0, 1])), Ok(0));
+    assert_eq!(choose(&mut World::member(2).holding(&[2])), Ok(2));
+    assert_eq!(choose(&mut World::member(2)), Ok(0));
+    assert_fails(choose(&mut World::outsider(2)), false, "no member of the cluster has this channel");
+}
+
+#[test]
+fn a_sender_creates_no_second_channel_beside_distant_holders_and_chooses_as_workers_do() {
+    let mut world = World::member(3).holding(&[2, 3]).far(3000);
+    assert_eq!(choose(&mut world), Ok(2));
+    let mut world = World::member(3).holding(&[2, 3]).far(3000);
+    world.nodes[3].cursor = Some(1);
+    assert_eq!(choose(&mut world), Ok(3));
+}
+
+#[test]
+fn a_frozen_member_delays_a_new_channel_by_two_seconds() {
+    let mut world = World::member(2);
+    world.nodes[1].mood = Mood::Frozen;
+    assert_eq!((choose(&mut world), world.now / 1000), (Ok(0), 2));
+}
+
+#[test]
+fn a_holder_or_a_cluster_that_cannot_be_asked_is_an_error() {
+    let mut world = World::member(1).holding(&[1]);
+    world.nodes[1].mood = Mood::Down;
+    assert_fails(choose(&mut world), false, "no connection");
+    world.nodes[1].mood = Mood::RefusesToken;
+    assert_fails(choose(&mut world), false, "wrong token");
+    let mut world = World::outsider(1);
+    world.nodes[1].mood = Mood::Down;
+    assert_fails(choose(&mut world), false, "no connection");
+}
+
+// NC-TKO-006
+#[test]
+fn a_sender_waits_for_the_next_owner_also_while_nobody_speaks_for_the_bucket() {
+    for log_there in [Some(log(1)), None] {
+        let mut world = with_vacancy();
+        world.after(5000, |world| world.nodes[2].mood = Mood::Down);
+        world.after(9000, move |world| (world.nodes[2].mood, world.nodes[2].log) = (Mood::Serves, log_there));
+        assert_eq!(choose(&mut world), Ok(if log_there.is_some() { 2 } else { 0 }));
+        assert!(world.now >= 9000);
+    }
+}
+
+// NC-TKO-006
+#[test]
+fn a_bucket_that_stays_vacant_fails_the_sender_and_one_that_is_served_delays_nothing() {
+    let mut world = with_vacancy();
+    assert_fails(choose(&mut world), false, "may be in s3://b");
+    assert_eq!(world.now / 1000, 45);
+    let mut world = with_vacancy();
+    world.nodes[1].mood = Mood::Serves;
+    assert_eq!((choose(&mut world), world.now / 1000), (Ok(0), 0));
+    world.nodes[2].bucket = None;
+    assert_fails(choose(&mut world), false, "create it first");
+}
+
+#[test]
+fn all_partitions_go_to_the_member_that_was_chosen() {
+    let (mut world, mut whole) = (World::member(2).holding(&[1]), sender());
+    choose_with(&mut world, &mut whole).unwrap();
+    let same = |world: &mut World| {
+        let mut partition = locator(|_| {});
+        let mut same = SameMember::new(&whole, &partition);
+        world.run(|cx| same.poll(cx, &mut partition)).map_err(|error| error.to_string())?;
+        Ok(partition.chosen.get().unwrap().node)
+    };
+    assert_eq!(same(&mut world), Ok(id(1)));
+    world.nodes.swap(1, 2);
+    assert_fails(same(&mut world), false, "another node has taken the address");
+    world.nodes[1].mood = Mood::Down;
+    assert_fails(same(&mut world), false, "no connection");
+}
+
+/// The ports of the chosen holder, 0 for this machine, and of the namesakes.
+fn locate(mut world: World, remote: Option<Remote>) -> Result<Vec<u16>, ErrorKind> {
+    let locator = locator(|_| {});
+    let mut locate = Locate::new(remote, &locator);
+    let located = world.run(|cx| locate.poll(cx, &locator)).map_err(|error| error.kind())?;
+    Ok([located.target]
+        .iter()
+        .chain(&located.others)
+        .map(|it| it.remote.as_ref().map_or(0, |at| at.port))
+        .collect())
+}
+
+#[test]
+fn locate_tells_the_holder_and_each_other_log_once() {
+    let mut world = World::member(5).holding(&[1, 2, 4, 5]).far(2000);
+    (world.nodes[3].log, world.nodes[4].mood) = (Some(log(102)), Mood::Frozen);
+    assert_eq!(locate(world, None), Ok(vec![1, 2, 5]));
+    assert_eq!(locate(World::member(2).holding(&[0, 1]), None), Ok(vec![0]));
+    assert_eq!(locate(World::member(2).holding(&[1, 2]), Some(remote(2))), Ok(vec![2]));
+}
+
+#[test]
+fn locate_tells_a_missing_channel_from_a_cluster_that_cannot_be_reached() {
+    assert_eq!(locate(World::member(2), None), Err(ErrorKind::NoChannel));
+    assert_eq!(locate(World::alone(), None), Err(ErrorKind::NoChannel));
+    assert_eq!(locate(World::member(2).holding(&[1]), Some(remote(2))), Err(ErrorKind::NoChannel));
+    for has_lan in [false, true] {
+        let mut world = World::outsider(1);
+        (world.nodes[1].mood, world.facts.has_lan) = (Mood::Down, has_lan);
+        assert_eq!(locate(world, None), Err(ErrorKind::Unreachable));
+    }
+}
