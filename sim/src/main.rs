@@ -14,6 +14,7 @@ netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all
 netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
 netchan-sim --appends --seeds N | --seed N ...    the same for atomic appends
 netchan-sim --life --seeds N | --seed N ...       the same for a small system of whole nodes
+netchan-sim --cluster --seeds N | --seed N ...    the same for a cluster of whole nodes, whose channels are found by name
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
 
@@ -58,6 +59,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--bucket" => options.cluster = Some(bucket::run),
             "--appends" => options.cluster = Some(appends::run),
             "--life" => options.cluster = Some(life::run),
+            "--cluster" => options.cluster = Some(life::cluster::run),
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),

@@ -164,6 +164,16 @@ impl Network {
         self.bandwidths.extend(rate.map(|rate| (line, rate)));
     }
 
+    /// The limit of a line, in bytes a second.
+    pub fn bandwidth(&self, line: usize) -> Option<u64> {
+        self.bandwidths.get(&line).copied()
+    }
+
+    /// The line of a connection, if it has one.
+    pub fn line_of(&self, id: LinkId) -> Option<usize> {
+        self.links.get(&id)?.conditions.line
+    }
+
     /// The bytes that listeners have read from a line.
     pub fn uploaded(&self, line: usize) -> u64 {
         self.uploaded.get(&line).copied().unwrap_or(0)

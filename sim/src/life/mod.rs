@@ -16,7 +16,9 @@
 //! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files |
 //! | `coverage` | the options, settings and removals that a run has tried |
 //! | `known` | findings that are not mended yet |
+//! | `cluster` | another life with the same tools: members of a cluster, and programs that find their channels by name |
 
+pub mod cluster;
 mod coverage;
 mod families;
 mod faults;

@@ -15,6 +15,7 @@ use netchan_node::driver::{BoxFuture, TaskHandle, Timer};
 use netchan_proto::{Instant, Timestamp};
 use netchan_store::Clock;
 
+use super::datagrams::{Datagram, Ports};
 use super::lock;
 use super::machine::{Machines, Process};
 use super::sockets::Sockets;
@@ -36,6 +37,7 @@ pub(super) struct World {
     pub(super) clock: Arc<WallClock>,
     pub(super) machines: Machines,
     pub(super) sockets: Sockets,
+    pub(super) ports: Ports,
     pub(super) current: Process,
     trace: Trace,
     tasks: BTreeMap<u64, Spawned>,
@@ -47,6 +49,7 @@ pub(super) enum Event {
     Poll(u64),
     Timer(Weak<Deadline>),
     Wire(Socket),
+    Datagram(Datagram),
     /// The system gives up a connection whose peer is silent.
     Keepalive(LinkId),
 }
@@ -75,6 +78,7 @@ pub fn block_on(seed: u64, prints: bool, main: impl Future<Output = ()> + Send +
         clock: Arc::default(),
         machines: Machines::default(),
         sockets: Sockets::default(),
+        ports: Ports::default(),
         current: Process::OUTSIDE,
         trace: Trace::new(prints),
         tasks: BTreeMap::new(),
@@ -92,6 +96,7 @@ pub fn block_on(seed: u64, prints: bool, main: impl Future<Output = ()> + Send +
                 due.into_iter().for_each(|(_, waker)| waker.wake());
             }
             Event::Wire(socket) => super::sockets::wake(socket),
+            Event::Datagram(datagram) => super::datagrams::deliver(datagram),
             Event::Keepalive(link) => super::sockets::cut(link),
         }
         if now().since(minute).as_secs() >= 60 {
@@ -131,6 +136,10 @@ impl World {
 fn poll(number: u64) {
     let Some((process, mut future, waker, is_cancelled)) = with(|world| {
         let task = world.tasks.get_mut(&number)?;
+        if let Some(until) = world.machines.paused_until(task.process, world.schedule.now()) {
+            world.schedule.at(until, Event::Poll(number));
+            return None;
+        }
         task.waker.reset();
         world.current = task.process;
         world.trace.mix(number ^ world.schedule.now().0);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use netchan_node::Error;
 use netchan_node::core::location::Location;
 use netchan_node::driver::Timer;
+use netchan_proto::Instant;
 use netchan_store::disk::SimDisk;
 use netchan_store::{Commit, Store, StoreError, StoreOptions};
 
@@ -41,6 +42,13 @@ pub(super) struct Machines {
     observer: Option<Rc<Observer>>,
 }
 
+impl Machines {
+    /// The end of the process's [pause](Process::pause), if that is after `now`.
+    pub(super) fn paused_until(&self, process: Process, now: Instant) -> Option<Instant> {
+        self.running.get(&process).map(|running| running.paused_until).filter(|until| *until > now)
+    }
+}
+
 type Observer = dyn Fn(Machine, Option<&Store>, Changes);
 
 /// Calls `observer` after each step in which the holder of a data directory has changed its disk. It gets no store if that step was the
@@ -55,12 +63,27 @@ struct Running {
     store: Option<Store>,
     is_terminated: bool,
     on_termination: Option<Waker>,
+    paused_until: Instant,
 }
 
 impl Machine {
     /// The address on which a node of this machine listens.
     pub fn address(self) -> SocketAddr {
         ([10, 0, 0, self.0], 4747).into()
+    }
+
+    /// The machine that has this address.
+    pub(super) fn at(address: SocketAddr) -> Machine {
+        match address.ip() {
+            IpAddr::V4(ip) => Machine(ip.octets()[3]),
+            IpAddr::V6(ip) => Machine(ip.octets()[15]),
+        }
+    }
+
+    /// Exchanges the disks of two machines, on which no process may run.
+    pub fn swap_disks(self, other: Machine) {
+        let swapped = [(self, other.disk()), (other, self.disk())];
+        with(|world| world.machines.disks.extend(swapped));
     }
 
     /// The machine's disk.
@@ -85,10 +108,16 @@ impl Machine {
         let process = with(|world| {
             world.machines.started += 1;
             let process = Process { machine: self, number: world.machines.started };
-            world
-                .machines
-                .running
-                .insert(process, Running { disk, store: None, is_terminated: false, on_termination: None });
+            world.machines.running.insert(
+                process,
+                Running {
+                    disk,
+                    store: None,
+                    is_terminated: false,
+                    on_termination: None,
+                    paused_until: Instant(0),
+                },
+            );
             process
         });
         let main = async move {
@@ -124,6 +153,16 @@ impl Process {
     /// Returns true if the process has ended within the current step.
     pub(super) fn is_dying(self) -> bool {
         self.running(|running| running.disk.is_dead()) == Some(true)
+    }
+
+    pub(super) fn is_alive(self) -> bool {
+        self.running(|running| running.disk.is_dead()) == Some(false)
+    }
+
+    /// Runs none of its tasks for some time, as after SIGSTOP. Its machine still accepts connections and datagrams for it.
+    pub fn pause(self, time: Duration) {
+        let until = now().plus(time);
+        self.running(|running| running.paused_until = until);
     }
 
     /// Tells the [observer](observe) what the process has changed.
@@ -164,6 +203,7 @@ impl Process {
             self.machine.disk().kill();
         }
         self.close_sockets();
+        self.close_ports();
     }
 
     /// Waits until the process has ended.

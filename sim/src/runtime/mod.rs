@@ -1,13 +1,15 @@
 //! A [`Runtime`] in one thread, on which unchanged nodes run. A seed decides the order of tasks, and time jumps to the next event.
 //!
-//! Blocking work is one step, so races between threads are left to loom. TLS, datagrams and buckets are not simulated.
+//! Blocking work is one step, so races between threads are left to loom. TLS and buckets are not simulated.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `executor` | the state of a run, its tasks and timers |
 //! | `machine` | machines with their disks, and processes |
 //! | `sockets` | listeners and streams, and the faults of a machine's line |
+//! | `datagrams` | UDP sockets, and their losses |
 
+mod datagrams;
 mod executor;
 mod machine;
 mod sockets;
@@ -23,7 +25,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use netchan_node::api::{Handles, Receiver};
 use netchan_node::core::location::Location;
-use netchan_node::driver::{Accepted, BoxFuture, ConnectWith, Keepalive};
+use netchan_node::driver::{Accepted, BoxFuture, ConnectWith, Datagrams, Keepalive};
 use netchan_node::{Error, ErrorKind, NodeConfig, Remote, Runtime, Sender};
 use netchan_proto::Instant;
 use netchan_proto::conn::Outbound;
@@ -129,6 +131,10 @@ impl Runtime for Sim {
 
     fn listen_unix(_: &Path) -> io::Result<Option<Listener>> {
         Listener::bind(Port::Unix(Process::current().machine)).map(Some)
+    }
+
+    fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
+        datagrams::bind(address)
     }
 
     fn accept(listener: &Arc<Listener>, _: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {

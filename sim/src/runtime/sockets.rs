@@ -1,4 +1,5 @@
 //! Listeners and streams on the simulated [network](crate::network). A connection between machines uses the line of the one that dials.
+//! It also has the round trip and the outages of the one that accepts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -33,7 +34,7 @@ pub(super) struct Sockets {
     open: BTreeMap<(LinkId, bool), Open>,
     offline_until: BTreeMap<Machine, Instant>,
     /// The lines that are long, with their round trips.
-    round_trips: BTreeMap<usize, Duration>,
+    round_trips: BTreeMap<Machine, Duration>,
 }
 
 impl Default for Sockets {
@@ -131,13 +132,10 @@ impl Drop for Stream {
     }
 }
 
-fn round_trip_of(line: usize) -> Option<Duration> {
-    with(|world| world.sockets.round_trips.get(&line).copied())
-}
-
-/// Two connected streams of the current process, on a line or within the machine.
-pub(super) fn pair(line: Option<usize>) -> (Stream, Stream) {
-    let round_trip = line.and_then(round_trip_of);
+/// Two connected streams of the current process, from one machine to another or within the machine.
+pub(super) fn pair(ends: Option<(Machine, Machine)>) -> (Stream, Stream) {
+    let line = ends.map(|(from, _)| from.line());
+    let round_trip = ends.and_then(|(from, to)| from.round_trip_to(to));
     let link = network(|network, now, rng, _| {
         let any = LinkConditions::any(rng);
         let latency = line.map_or(Duration::from_micros(10), |_| any.latency);
@@ -157,18 +155,19 @@ pub(super) fn pair(line: Option<usize>) -> (Stream, Stream) {
 }
 
 pub(super) async fn connect(port: Port) -> io::Result<Stream> {
-    let from = matches!(port, Port::Tcp(_)).then_some(Process::current().machine);
-    if let Some(machine) = from {
-        let offline_until =
-            with(|world| world.sockets.offline_until.get(&machine).copied()).unwrap_or_default();
+    let ends = match port {
+        Port::Tcp(address) => Some((Process::current().machine, Machine::at(address))),
+        Port::Unix(_) => None,
+    };
+    if let Some((from, to)) = ends {
         let round_trip = random(|rng| rng.time(Duration::from_micros(50), Duration::from_millis(50)));
-        let round_trip = round_trip_of(machine.line()).unwrap_or(round_trip);
-        sleep(offline_until.max(now()).since(now()) + round_trip).await;
+        let round_trip = from.round_trip_to(to).unwrap_or(round_trip);
+        sleep(from.offline_for().max(to.offline_for()) + round_trip).await;
     }
     let (owner, backlog) = listener_on(port).ok_or(io::ErrorKind::ConnectionRefused)?;
-    let (near, far) = pair(from.map(Machine::line));
+    let (near, far) = pair(ends);
     open(far.0, |open| open.owner = owner);
-    let address = from.map(|machine| SocketAddr::new(machine.address().ip(), near.0.link.0 as u16));
+    let address = ends.map(|(from, _)| SocketAddr::new(from.address().ip(), near.0.link.0 as u16));
     lock(&backlog).waiting.push_back(Accepted { stream: far, address });
     let waker = lock(&backlog).waker.take();
     waker.into_iter().for_each(Waker::wake);
@@ -222,14 +221,44 @@ impl Machine {
         self.0.into()
     }
 
+    /// The longer of the round trips that are set for the two machines.
+    pub(super) fn round_trip_to(self, other: Machine) -> Option<Duration> {
+        with(|world| world.sockets.round_trips.get(&self).max(world.sockets.round_trips.get(&other)).copied())
+    }
+
+    /// The rest of the machine's outage, which is zero if there is none.
+    pub(super) fn offline_for(self) -> Duration {
+        let until = with(|world| world.sockets.offline_until.get(&self).copied()).unwrap_or_default();
+        until.max(now()).since(now())
+    }
+
+    /// The time that so many bytes take on the machine's line, if they have it to themselves.
+    pub(super) fn time_for(self, bytes: usize) -> Duration {
+        let rate = with(|world| world.sockets.network.bandwidth(self.line()));
+        rate.map_or(Duration::ZERO, |rate| Duration::from_secs(bytes as u64) / rate as u32)
+    }
+
+    /// The connections between this machine and others, whichever has dialled.
+    fn links(self) -> Vec<LinkId> {
+        let sockets = sockets_of(|owner| owner.machine == self);
+        with(|world| {
+            let network = &world.sockets.network;
+            let accepted = sockets.iter().filter(|socket| socket.side == Side::Listener);
+            let is_remote = |link: &LinkId| network.line_of(*link).is_some_and(|line| line != self.line());
+            let mut links = network.links_of(self.line());
+            links.extend(accepted.map(|socket| socket.link).filter(is_remote));
+            links
+        })
+    }
+
     /// Limits the machine's line to so many bytes a second, or lifts the limit.
     pub fn set_bandwidth(self, rate: Option<u64>) {
         network(|network, _, _, _| network.set_bandwidth(self.line(), rate));
     }
 
-    /// Sets the round trip of the machine's later connections. By default each draws one of up to a quarter of a second.
+    /// Sets the round trip of the machine's datagrams and later connections. By default each draws one of up to a quarter of a second.
     pub fn set_round_trip(self, time: Duration) {
-        with(|world| world.sockets.round_trips.insert(self.line(), time));
+        with(|world| world.sockets.round_trips.insert(self, time));
     }
 
     /// The connections that are open on the machine's line.
@@ -242,16 +271,17 @@ impl Machine {
         network(|network, _, _, _| network.uploaded(self.line()))
     }
 
-    /// Interrupts the connections of the machine's line. Both ends get an error.
+    /// Interrupts the machine's connections to others. Both ends get an error.
     pub fn cut_line(self) {
-        network(|network, _, _, _| network.links_of(self.line())).into_iter().for_each(cut);
+        self.links().into_iter().for_each(cut);
     }
 
     /// Takes the machine's line away for some time. Nobody gets an error.
     pub fn go_offline(self, time: Duration) {
+        let links = self.links();
         with(|world| {
             world.sockets.offline_until.insert(self, world.schedule.now().plus(time));
-            for link in world.sockets.network.links_of(self.line()) {
+            for link in links {
                 world.sockets.network.silence(link, &mut world.rng);
                 world.schedule.after(KEEPALIVE, Event::Keepalive(link));
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use super::CAMPAIGN;
+use super::{CAMPAIGN, cluster};
 
 /// The options that no seed draws: a builder, its methods, and the reason.
 const EXEMPT: &[(&str, &[&str], &str)] = &[
@@ -20,34 +20,24 @@ const EXEMPT: &[(&str, &[&str], &str)] = &[
         &["require_tls", "tls_certificate", "tls_authorities", "known_nodes"],
         "this runtime has no TLS",
     ),
-    (
-        "NodeBuilder",
-        &["join", "advertise", "join_as_holder", "find_through", "lan", "find_through_lan", "member_timing"],
-        NO_CLUSTER,
-    ),
+    ("NodeBuilder", &["lan", "find_through_lan"], "this runtime has no multicast DNS"),
+    ("NodeBuilder", &["advertise"], "this runtime resolves no names, and maps no ports"),
     (
         "NodeBuilder",
         &["grant", "grant_on", "tokens"],
         "rights only refuse requests, and the oracle expects each role to get through",
     ),
     ("NodeBuilder", &["in_memory"], "such a node has no peers and no disk, so no fault can reach it"),
-    (
-        "NodeBuilder",
-        &["guest", "listen_if_free"],
-        "they only keep a program from the directory or the port, as a running server does",
-    ),
+    ("NodeBuilder", &["listen_if_free"], "it only keeps a program from the port, as a running server does"),
     (
         "NodeBuilder",
         &["only_reads"],
         "it only leaves the owner's file of a shared folder alone, and these disks are not shared",
     ),
-    ("SenderBuilder", &["in_cluster"], NO_CLUSTER),
     ("SenderBuilder", &["partitions", "partitioned"], NO_PARTITIONS),
     ("ReceiverBuilder", &["over", "accept_on"], NO_STREAMS),
-    ("PatternBuilder", &["all"], NO_CLUSTER),
     ("PatternBuilder", &["partitions"], NO_PARTITIONS),
     ("PatternBuilder", &["over", "accept_on"], NO_STREAMS),
-    ("WorkerBuilder", &["all"], NO_CLUSTER),
     ("WorkerBuilder", &["over"], NO_STREAMS),
     (
         "TypedBuilder",
@@ -56,7 +46,6 @@ const EXEMPT: &[(&str, &[&str], &str)] = &[
     ),
     ("TypedBuilder", &["partitions", "partitioned"], NO_PARTITIONS),
 ];
-const NO_CLUSTER: &str = "this runtime has no datagrams; `--members` and `--collector` simulate clusters";
 const NO_PARTITIONS: &str =
     "partitions cannot expire, and the simulation of one node sends, reads and deletes them";
 const NO_STREAMS: &str = "they only choose who makes a connection, and `connect_with` is drawn";
@@ -91,8 +80,8 @@ fn each_option_of_a_builder_is_drawn_or_exempt() {
     let mut options = BTreeSet::new();
     add_options(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src/api"), &mut options);
     let name_of = |path: &str| path.split('<').next().unwrap().rsplit("::").next().unwrap().to_owned();
-    let drawn =
-        CAMPAIGN.coverage.options.iter().map(|(builder, method)| (name_of(builder), method.to_string()));
+    let drawn = CAMPAIGN.coverage.options.union(&cluster::CAMPAIGN.coverage.options);
+    let drawn = drawn.map(|(builder, method)| (name_of(builder), method.to_string()));
     let exempt = EXEMPT
         .iter()
         .flat_map(|(builder, methods, _)| methods.iter().map(|it| (builder.to_string(), it.to_string())));

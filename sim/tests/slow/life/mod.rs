@@ -1,12 +1,14 @@
 //! A small system of whole nodes.
 
 mod builders;
+mod cluster;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use netchan_proto::settings::Setting;
-use netchan_sim::life::{Coverage, KNOWN, outcome, run};
+use netchan_sim::life::{Coverage, KNOWN, Outcome, outcome, run};
 
 /// The roles that use channels.
 const ROLES: [&str; 10] =
@@ -42,20 +44,27 @@ struct Campaign {
     coverage: Coverage,
 }
 
-static CAMPAIGN: LazyLock<Campaign> = LazyLock::new(|| {
-    let mut campaign = Campaign::default();
-    for seed in 0..100 {
-        let outcome = outcome(seed, false);
-        let violation =
-            outcome.report.violation.map(|text| format!("{text}; replay with --life --seed {seed} --trace"));
-        campaign.violations.extend(violation);
-        campaign.cut_short +=
-            KNOWN.iter().filter(|known| outcome.report.counts.contains_key(known.name)).count();
-        campaign.seen.extend(outcome.report.counts.into_keys());
-        campaign.coverage.add(outcome.coverage);
+impl Campaign {
+    /// Runs seeds of the simulation that `flag` selects in the program.
+    fn of(flag: &str, seeds: Range<u64>, outcome: fn(u64, bool) -> Outcome) -> Campaign {
+        let mut campaign = Campaign::default();
+        for seed in seeds {
+            let outcome = outcome(seed, false);
+            let violation = outcome
+                .report
+                .violation
+                .map(|text| format!("{text}; replay with {flag} --seed {seed} --trace"));
+            campaign.violations.extend(violation);
+            campaign.cut_short +=
+                KNOWN.iter().filter(|known| outcome.report.counts.contains_key(known.name)).count();
+            campaign.seen.extend(outcome.report.counts.into_keys());
+            campaign.coverage.add(outcome.coverage);
+        }
+        campaign
     }
-    campaign
-});
+}
+
+static CAMPAIGN: LazyLock<Campaign> = LazyLock::new(|| Campaign::of("--life", 0..100, outcome));
 
 #[test]
 fn records_arrive_once_and_programs_recover() {
