@@ -52,6 +52,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 const LONG_SILENCE: Duration = Duration::from_secs(30 * 86_400);
 /// The time that the system gets for each step of the end, such as recovering from the last fault.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// The time for such a step if one machine is far away.
+const FAR_PATIENCE: Duration = Duration::from_secs(1200);
 
 /// The parts of a life, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,12 +185,17 @@ impl Life {
         self.ledger().report.count("abandoned runs");
     }
 
-    /// Waits until there is no `complaint`. One that stays is a violation, but a reader on a long line may take its time with a backlog.
+    /// Waits until there is no `complaint`. It is a violation if there still is one after [`PATIENCE`].
+    ///
+    /// A reader on a long line needs longer for a backlog. In such a run each complaint gets that time, up to [`FAR_PATIENCE`] for all.
     async fn expect(&self, complaint: impl Fn(&Ledger) -> Option<String>) {
-        let mut first_seen = BTreeMap::new();
+        let (since, mut first_seen) = (now(), BTreeMap::new());
+        let most = if self.plan.far.is_some() { FAR_PATIENCE } else { PATIENCE };
         while !self.ledger().has_finding() {
             let Some(text) = complaint(&self.ledger()) else { return };
-            if now().since(*first_seen.entry(text.clone()).or_insert_with(now)) > PATIENCE {
+            if now().since(*first_seen.entry(text.clone()).or_insert_with(now)) > PATIENCE
+                || now().since(since) > most
+            {
                 self.ledger().violate(text);
             }
             sleep(2 * SECOND).await;

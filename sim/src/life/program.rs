@@ -120,7 +120,7 @@ impl Run {
         let report = self.node.shutdown(SHUTDOWN_TIME).await;
         let mut ledger = self.life.ledger();
         match &report {
-            Ok(report) => ledger.stopped(self.program, since, report),
+            Ok(report) => ledger.stopped(self.program, since, report, &lock(&self.queued)),
             Err(error) => ledger.failed(self.program, None, since, error),
         }
         let is_complete = report.is_ok_and(|report| report.records == 0);

@@ -124,7 +124,10 @@ impl State {
             (Role::Sender(name) | Role::Visitor(name) | Role::Locator(name), ErrorKind::NoChannel) => {
                 !is_calm || !self.choices.is_known(plan, name, since)
             }
-            (Role::Sender(_) | Role::Visitor(_) | Role::Locator(_), ErrorKind::Unreachable) => !is_calm,
+            (
+                Role::Sender(_) | Role::Visitor(_) | Role::Locator(_),
+                ErrorKind::Unreachable | ErrorKind::Busy,
+            ) => !is_calm,
             // The member with the position's log is gone or not known yet, while another one has the name.
             (Role::Receiver(_, Memory::Position), ErrorKind::OtherLog) => !is_calm,
             _ => false,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use netchan_node::api::Job;
 use netchan_node::{Error, ErrorKind, Node};
 use netchan_proto::{Instant, LogId, Start};
 
@@ -10,6 +11,9 @@ use super::plan::{JOBS, Memory, NOWHERE, Role, TWINS};
 use crate::life::coverage::{chance, options};
 use crate::life::{SECOND, pause};
 use crate::runtime::{Sim, now, random, sleep, timeout};
+
+/// Each job takes two round trips, so a worker on a long line would fall behind with fewer.
+const JOBS_AT_ONCE: usize = 12;
 
 type Outcome = Result<(), Error>;
 
@@ -206,29 +210,23 @@ impl Player {
         Ok(())
     }
 
-    async fn work(&mut self, name: &'static str, is_of_all: bool) -> Outcome {
+    async fn work(&self, name: &'static str, is_of_all: bool) -> Outcome {
         let builder = options! { self.cluster, self.node.worker(name);
             attempts(0);
             all() if is_of_all;
         };
-        let worker = builder.open().await?;
-        loop {
-            let job = worker.next().await?.ok_or_else(ended)?;
-            self.has_log = true;
-            pause(SECOND / 5).await;
-            self.cluster.state().records.finish_job(&job);
-            self.progressed(now(), "jobs");
-            match job.done().await {
-                // The node hands such a job out again, and the worker goes on.
-                Err(error) if error.kind() == ErrorKind::JobLost => {
-                    self.cluster.state().report.count("lost jobs")
-                }
-                outcome => outcome?,
+        let cluster = Arc::clone(&self.cluster);
+        let work = move |job: Arc<Job<Sim>>| {
+            let cluster = Arc::clone(&cluster);
+            async move {
+                pause(SECOND / 5).await;
+                cluster.state().records.finish_job(&job);
+                cluster.state().report.count("jobs");
+                Outcome::Ok(())
             }
-            if self.wants_to_close(3) {
-                return Ok(());
-            }
-        }
+        };
+        builder.open().await?.run(JOBS_AT_ONCE, work).await?;
+        Err(ended())
     }
 
     async fn collect(&mut self) -> Outcome {

@@ -1,5 +1,7 @@
 //! Finds a cause for each error that reports no loss, and for each shutdown that leaves something.
 
+use std::collections::BTreeSet;
+
 use netchan_node::driver::ShutdownReport;
 use netchan_node::{Error, ErrorCause, ErrorKind};
 use netchan_proto::Instant;
@@ -12,7 +14,14 @@ use crate::runtime::{note, now};
 
 impl Ledger {
     /// Judges a shutdown that began at `since`. It may leave something only if the hub could not be reached, or has refused or lost records.
-    pub(in crate::life) fn stopped(&mut self, program: Program, since: Instant, report: &ShutdownReport) {
+    /// `queued` are the program's records that have no outcome.
+    pub(in crate::life) fn stopped(
+        &mut self,
+        program: Program,
+        since: Instant,
+        report: &ShutdownReport,
+        queued: &BTreeSet<usize>,
+    ) {
         let Err(error) = report.into_result() else { return };
         note(&format!("{program:?}: {error}"));
         let is_remote = program.machine() != HUB;
@@ -25,7 +34,7 @@ impl Ledger {
         // A sender that creates no channel queues records before it learns that there is none.
         let is_missing =
             |family: Family| self.logs.iter().all(|log| log.family != family || log.created >= since);
-        let is_explained = self.sent.iter().any(|sent| sent.ack.is_none() && is_missing(sent.family))
+        let is_explained = (report.records > 0 && queued.iter().any(|id| is_missing(self.sent[*id].family)))
             || self.logs.iter().any(|log| has_refused(log) || (report.records > 0 && is_lost(log)))
             || self.affected(since, |cause| {
                 cause.is_rough() || matches!(cause, Cause::Stopped(other) if is_other(*other))

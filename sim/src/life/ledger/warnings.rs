@@ -5,9 +5,9 @@ use std::ops::Range;
 use netchan_node::{Error, ErrorCause, ErrorKind};
 use netchan_proto::Instant;
 
-use super::Ledger;
 use super::logs::{History, Place};
 use super::removals::Removal;
+use super::{Cause, Ledger};
 use crate::life::families::Family;
 use crate::life::plan::{DEVICE, Flow, HUB};
 use crate::runtime::{note, now};
@@ -128,8 +128,13 @@ impl Ledger {
         if error.to_string().contains("delete this copy") {
             let present = sources.iter().rfind(|log| self.logs[**log].gone.is_none());
             self.reader(Flow::Push).given_up.extend(present.or(sources.last()));
+            // A restore of the device has this effect only if it takes back the creation of the log that the copy has by then.
+            let is_taken_back = |log: &usize| {
+                let created = self.logs[*log].created;
+                self.happened(created, created, |cause| *cause == Cause::Undone(DEVICE))
+            };
             return sources.len() > 1
-                && [HUB, DEVICE].iter().any(|machine| self.is_undone(*machine, Instant(0)));
+                && (self.is_undone(HUB, Instant(0)) || sources.iter().any(is_taken_back));
         }
         sources.len() > 1
     }
