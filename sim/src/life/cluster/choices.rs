@@ -7,7 +7,7 @@ use netchan_proto::{Instant, LogId, NodeId};
 use netchan_store::Store;
 
 use super::State;
-use super::plan::{Memory, Plan, Program, Role};
+use super::plan::{Memory, Plan, Program, Role, SPARES};
 use crate::runtime::{Machine, note, now};
 
 #[derive(Default)]
@@ -17,6 +17,8 @@ pub(super) struct Choices {
     nodes: BTreeMap<usize, NodeId>,
     /// For each role that may create a channel, the time at which it has last begun to open a sender.
     searches: BTreeMap<usize, Instant>,
+    /// The number of first searches that have begun.
+    first_searches: usize,
     /// The log to which each cursor has led in a calm cluster. It is the oldest cursor of its name from then on.
     cursor_logs: BTreeMap<usize, LogId>,
 }
@@ -34,12 +36,18 @@ impl Choices {
         self.searches.insert(role, now());
     }
 
+    /// The spare channel that is next in turn. A long run uses them again.
+    pub(super) fn next_spare(&mut self) -> &'static str {
+        self.first_searches += 1;
+        SPARES[self.first_searches % SPARES.len()]
+    }
+
     fn logs_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a LogId, &'a Held)> {
         self.logs.iter().filter(move |(_, held)| held.name == name)
     }
 
     /// Returns true if a search that began at `since` can know of a log with this name.
-    fn is_known(&self, plan: &Plan, name: &str, since: Instant) -> bool {
+    pub(super) fn is_known(&self, plan: &Plan, name: &str, since: Instant) -> bool {
         self.logs_of(name).any(|(_, held)| held.created.plus(plan.news_time()) <= since)
     }
 
@@ -69,7 +77,9 @@ impl State {
             return Ok(());
         }
         let is_meant = |(role, program): (Role, Program)| {
-            matches!(role, Role::Sender(it) if it == name) && program.member() == Some(member)
+            let sends = matches!(role, Role::Sender(it) if it == name)
+                || (role == Role::FirstSearch && SPARES.contains(&name));
+            sends && program.member() == Some(member)
         };
         let searches = self.choices.searches.iter().filter(|(index, _)| is_meant(plan.roles[**index]));
         let Some(since) = searches.map(|(_, since)| *since).min() else {
@@ -118,7 +128,7 @@ impl State {
         let is_calm = self.calm.is_calm_since(since);
         let is_explained = match (role, error.kind()) {
             // A sender without a name is remembered only for a while once a fault has cut it off (docs/limits.md).
-            (Role::Sender(_), ErrorKind::Forgotten) => !is_calm,
+            (Role::Sender(_) | Role::FirstSearch, ErrorKind::Forgotten) => !is_calm,
             // No handle here gives up, so it follows its log wherever that goes (NC-MEM-075).
             _ if has_log => false,
             (Role::Sender(name) | Role::Visitor(name) | Role::Locator(name), ErrorKind::NoChannel) => {
@@ -128,6 +138,7 @@ impl State {
                 Role::Sender(_) | Role::Visitor(_) | Role::Locator(_),
                 ErrorKind::Unreachable | ErrorKind::Busy,
             ) => !is_calm,
+            (Role::FirstSearch, ErrorKind::NoChannel | ErrorKind::Unreachable | ErrorKind::Busy) => !is_calm,
             // The member with the position's log is gone or not known yet, while another one has the name.
             (Role::Receiver(_, Memory::Position), ErrorKind::OtherLog) => !is_calm,
             _ => false,

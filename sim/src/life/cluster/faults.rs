@@ -39,7 +39,8 @@ impl Cluster {
     }
 
     async fn cause(self: Arc<Self>, fault: Fault) {
-        let [member, other] = [(); 2].map(|()| random(|rng| rng.index(self.plan.members)));
+        let member = random(|rng| rng.index(self.plan.members));
+        let other = (member + 1 + random(|rng| rng.index(self.plan.members - 1))) % self.plan.members;
         let programs: Vec<Program> = self.plan.programs().collect();
         let program = if chance(60) { Program::Member(member) } else { random(|rng| rng.pick(&programs)) };
         let (machine, time) = (self.state().machine_of(program), random(|rng| rng.time(SECOND / 5, LONGEST)));

@@ -140,6 +140,10 @@ impl Cluster {
         self.wait_for_progress().await;
         self.wait_for_readers().await;
 
+        if self.has_finding() {
+            return;
+        }
+
         // This comes last, since a restart would hide a handle that is stuck.
         note("PHASE positions and cursors return to their logs");
         let clients = self.plan.programs().filter(|program| !matches!(program, Program::Member(_)));

@@ -14,6 +14,9 @@ pub(super) const ORDERS: &str = "orders";
 pub(super) const TWINS: &str = "twins";
 /// The channel of the workers. Only one member ever creates it.
 pub(super) const JOBS: &str = "jobs";
+/// Channels of one member that nobody asks for until the cluster is calm. Members remember answers for minutes, so only the first
+/// search for a name has to wait for them.
+pub(super) const SPARES: [&str; 4] = ["spare0", "spare1", "spare2", "spare3"];
 /// A name that no member has.
 pub(super) const NOWHERE: &str = "nowhere";
 
@@ -68,6 +71,10 @@ pub(super) enum Role {
     Visitor(&'static str),
     /// Asks where the channel is.
     Locator(&'static str),
+    /// Creates the [`SPARES`] on its own member.
+    HomeOfSpares,
+    /// Looks for the next of the [`SPARES`], in one of three ways.
+    FirstSearch,
     Worker,
     /// Receives both twins.
     Collector,
@@ -78,7 +85,10 @@ pub(super) enum Role {
 impl Role {
     /// Returns true if the role acts by itself. The others wait for records, and are judged by those that they get.
     pub(super) fn has_steps(self) -> bool {
-        matches!(self, Role::Home(_) | Role::Sender(_) | Role::Visitor(_) | Role::Locator(_))
+        matches!(
+            self,
+            Role::Home(_) | Role::Sender(_) | Role::Visitor(_) | Role::Locator(_) | Role::FirstSearch
+        )
     }
 }
 
@@ -183,7 +193,11 @@ impl Plan {
 
     /// Returns true if this member creates the channel whatever the others have.
     pub(super) fn is_home(&self, member: usize, name: &str) -> bool {
-        let is_meant = |role| matches!(role, Role::Home(home) if home == name);
+        let is_meant = |role| match role {
+            Role::Home(home) => home == name,
+            Role::HomeOfSpares => SPARES.contains(&name),
+            _ => false,
+        };
         self.roles.iter().any(|(role, program)| is_meant(*role) && *program == Program::Member(member))
     }
 
@@ -232,6 +246,10 @@ fn draw_roles(rng: &mut Rng, members: usize) -> Vec<(Role, Program)> {
         rng.pick(&[Role::Collector, Role::WorkerOfAll]),
     ];
     others.extend(optional.into_iter().filter(|_| rng.percent(45)));
+    if rng.percent(50) {
+        roles.push((Role::HomeOfSpares, Program::Member(rng.index(members))));
+        others.push(Role::FirstSearch);
+    }
     let guest = Program::Guest(rng.index(members));
     for role in others {
         let (member, app) = (Program::Member(rng.index(members)), Program::App(rng.pick(&APPS)));

@@ -151,7 +151,7 @@ impl Records {
                 Role::Worker => lacks(JOBS, &self.done),
                 Role::WorkerOfAll => lacks(TWINS, &self.done),
                 Role::Collector => lacks(TWINS, &self.collected),
-                Role::Home(_) | Role::Sender(_) | Role::Visitor(_) | Role::Locator(_) => None,
+                _ => None,
             };
             Some(format!("{who:?} {}", complaint?))
         })

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use netchan_node::api::Job;
-use netchan_node::{Error, ErrorKind, Node};
+use netchan_node::{Error, ErrorKind, Node, Sender};
 use netchan_proto::{Instant, LogId, Start};
 
-use super::Cluster;
-use super::plan::{JOBS, Memory, NOWHERE, Role, TWINS};
+use super::plan::{JOBS, Memory, NOWHERE, Role, SPARES, TWINS};
+use super::{Cluster, State};
 use crate::life::coverage::{chance, options};
 use crate::life::{SECOND, pause};
 use crate::runtime::{Sim, now, random, sleep, timeout};
@@ -60,6 +60,8 @@ impl Player {
             Role::Receiver(name, memory) => self.receive(name, memory).await,
             Role::Visitor(name) => self.visit(name).await,
             Role::Locator(name) => self.locate(name).await,
+            Role::HomeOfSpares => self.create_spares().await,
+            Role::FirstSearch => self.search_first().await,
             Role::Worker => self.work(JOBS, false).await,
             Role::WorkerOfAll => self.work(TWINS, true).await,
             Role::Collector => self.collect().await,
@@ -105,15 +107,8 @@ impl Player {
         let sender = builder.open().await?;
         let number = self.cluster.state().records.new_sender();
         loop {
-            let (since, count) = (now(), random(|rng| rng.pick(&[1, 1, 3])));
-            let ids: Vec<usize> =
-                (0..count).map(|_| self.cluster.state().records.new_record(number)).collect();
-            for id in &ids {
-                sender.send(id.to_string()).await?;
-            }
-            sender.flush().await?;
-            self.has_log = true;
-            self.cluster.state().records.acknowledge(&ids);
+            let since = now();
+            self.send_some(&sender, number).await?;
             self.progressed(since, "flushes");
             if by_name && self.wants_to_close(15) {
                 return sender.close().await;
@@ -122,6 +117,19 @@ impl Player {
             pause(4 * SECOND).await;
             self.wait_for_input().await;
         }
+    }
+
+    /// Sends a few records as the sender with this number, and waits until they are durable.
+    async fn send_some(&mut self, sender: &Sender, number: usize) -> Outcome {
+        let count = random(|rng| rng.pick(&[1, 1, 3]));
+        let ids: Vec<usize> = (0..count).map(|_| self.cluster.state().records.new_record(number)).collect();
+        for id in &ids {
+            sender.send(id.to_string()).await?;
+        }
+        sender.flush().await?;
+        self.has_log = true;
+        self.cluster.state().records.acknowledge(&ids);
+        Ok(())
     }
 
     async fn receive(&mut self, name: &'static str, memory: Memory) -> Outcome {
@@ -207,6 +215,37 @@ impl Player {
             },
         }
         self.progressed(self.since, "look-ups");
+        Ok(())
+    }
+
+    async fn create_spares(&self) -> Outcome {
+        for name in SPARES {
+            self.node.sender(name).open().await?;
+        }
+        std::future::pending().await
+    }
+
+    async fn search_first(&mut self) -> Outcome {
+        let is_ready = |state: &State| {
+            let is_known = |name: &&str| state.choices.is_known(&self.cluster.plan, name, now());
+            state.calm.is_calm_since(now()) && SPARES.iter().all(is_known)
+        };
+        while !is_ready(&self.cluster.state()) {
+            sleep(SECOND).await;
+        }
+        self.since = now();
+        let name = self.cluster.state().choices.next_spare();
+        match random(|rng| rng.index(3)) {
+            0 => return self.locate(name).await,
+            1 => drop(self.node.receiver(name).follow(false).wait(false).open().await?.recv().await?),
+            _ => {
+                self.cluster.state().choices.begin_search(self.index);
+                let sender = self.node.sender(name).in_cluster().open().await?;
+                let number = self.cluster.state().records.new_sender();
+                self.send_some(&sender, number).await?;
+            }
+        }
+        self.progressed(self.since, "first searches");
         Ok(())
     }
 

@@ -20,6 +20,7 @@ fn handles_find_and_keep_their_logs_while_members_fail() {
         "look-ups",
         "collected records",
         "choices in a calm cluster",
+        "first searches",
         "kills",
         "pauses",
         "outages",
