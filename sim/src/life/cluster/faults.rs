@@ -27,10 +27,10 @@ impl Cluster {
     /// Returns when all faults have ended, and all programs run.
     pub(super) async fn cause_faults(self: &Arc<Self>) {
         let mut under_way = Vec::new();
-        for _ in 0..random(|rng| rng.among(2..=8)) {
+        for fault in &self.plan.faults {
             pause(12 * SECOND).await;
             if !self.has_finding() {
-                under_way.push(spawn(Arc::clone(self).cause(random(|rng| rng.pick(&self.plan.faults)))));
+                under_way.push(spawn(Arc::clone(self).cause(*fault)));
             }
         }
         for task in under_way {

@@ -154,6 +154,7 @@ pub(super) struct Plan {
     /// Channels are created only after this time, so that their readers come first.
     pub(super) creation_delay: Duration,
     pub(super) roles: Vec<(Role, Program)>,
+    /// The faults, in the order in which they begin.
     pub(super) faults: Vec<Fault>,
 }
 
@@ -172,6 +173,7 @@ impl Plan {
         // Runs with few kinds of faults reach states that other faults would end.
         let kept = rng.pick(&faults);
         faults.retain(|fault| *fault == kept || rng.percent(40));
+        let faults = (0..rng.among(2..=8)).map(|_| rng.pick(&faults)).collect();
         Plan {
             members,
             network,

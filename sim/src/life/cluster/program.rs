@@ -74,7 +74,7 @@ impl Cluster {
             guest(true) if is_guest;
             listen(address.to_string()) if is_member;
             join(&seeds) if is_member;
-            join_as_holder(true) if is_member && chance(20);
+            join_as_holder(true) if is_member && chance(40);
             member_timing(timing.unwrap_or(Timing::lan())) if is_member && timing.is_some();
             find_through(&seeds) if !is_member && (!is_guest || chance(30));
         };

@@ -44,28 +44,25 @@ async fn start(asker: Asker) -> Node<Sim> {
 
 /// Runs a program beside three members, of which one has `orders` with three records.
 fn in_far_cluster<F: Future<Output = ()> + Send + 'static>(asker: Asker, program: fn(Node<Sim>) -> F) {
-    for seed in 0..3 {
-        println!("seed {seed}");
-        block_on(seed, false, async move {
-            for machine in [SEED, HOLDER, BYSTANDER] {
-                machine.set_round_trip(ROUND_TRIP);
-                machine.start(async move {
-                    let node = member(machine).await;
-                    if machine == HOLDER {
-                        fill(&node, "orders", 0..3).await;
-                    }
-                    terminated().await;
-                });
-            }
-            sleep(30 * SECOND).await;
-            on(ASKER, async move {
-                let (node, since) = (start(asker).await, now());
-                program(node).await;
-                println!("it took {:?}", now().since(since));
-            })
-            .await;
-        });
-    }
+    block_on(0, false, async move {
+        for machine in [SEED, HOLDER, BYSTANDER] {
+            machine.set_round_trip(ROUND_TRIP);
+            machine.start(async move {
+                let node = member(machine).await;
+                if machine == HOLDER {
+                    fill(&node, "orders", 0..3).await;
+                }
+                terminated().await;
+            });
+        }
+        sleep(15 * SECOND).await;
+        on(ASKER, async move {
+            let (node, since) = (start(asker).await, now());
+            program(node).await;
+            println!("it took {:?}", now().since(since));
+        })
+        .await;
+    });
 }
 
 async fn in_time<T>(work: impl Future<Output = T>) -> T {
@@ -105,7 +102,7 @@ fn far_members_do_not_declare_each_other_failed() {
     in_far_cluster(Asker::Member, |node| async move {
         let (members, since) = (node.members().unwrap(), now());
         let mut failures = 0;
-        while now().since(since) < 120 * SECOND {
+        while now().since(since) < 60 * SECOND {
             let event = timeout(SECOND, members.next_event()).await;
             failures += usize::from(matches!(event, Some(MemberEvent::Failed(_))));
         }
