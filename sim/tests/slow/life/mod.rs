@@ -4,7 +4,6 @@ mod builders;
 mod cluster;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::LazyLock;
 
 use netchan_proto::settings::Setting;
@@ -46,7 +45,7 @@ struct Campaign {
 
 impl Campaign {
     /// Runs seeds of the simulation that `flag` selects in the program.
-    fn of(flag: &str, seeds: Range<u64>, outcome: fn(u64, bool) -> Outcome) -> Campaign {
+    fn of(flag: &str, seeds: impl IntoIterator<Item = u64>, outcome: fn(u64, bool) -> Outcome) -> Campaign {
         let mut campaign = Campaign::default();
         for seed in seeds {
             let outcome = outcome(seed, false);
