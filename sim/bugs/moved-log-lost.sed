@@ -1,4 +1,4 @@
 # A client does not look for its log on a member that has returned at another address.
-# in node/src/driver/route
+# in node/src/client/locate
 # with --cluster
 s/true => holder\.addresses != last\.addresses(),/true => false,/

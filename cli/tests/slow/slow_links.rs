@@ -70,6 +70,15 @@ const CASES: &[Case] = &[
     ("cursor ls $HUB", "true", Some(1)),
     ("members --join $HUB", "grep hub out", Some(1)),
     ("find log --join $HUB", "grep /log out", Some(1)),
+    ("recv log --join $HUB --from earliest --no-follow", "cmp out lines", Some(1)),
+    ("send one --in-cluster --join $HUB <<<b", "hub recv one --from earliest --no-follow | grep b", Some(1)),
+    ("recv $HUB/open --all --from earliest --no-follow --format %s", "cmp out lines", Some(1)),
+    (
+        "work $HUB/one --all --no-follow -- cat",
+        "hub recv one.results --from earliest --no-follow | grep a",
+        Some(1),
+    ),
+    ("retire --gone 0123456789abcdef0123456789abcdef --join $HUB", "hub info netchan.retired", Some(1)),
     ("top $HUB --once", "grep log out", Some(1)),
     ("doctor $HUB", "grep 'answers in' out", Some(1)),
 ];

@@ -12,6 +12,7 @@ fn search_on(world: &mut World) -> Option<Vec<u16>> {
     Some(found.iter().map(|member| member.addresses[0].port()).collect())
 }
 
+// NC-MEM-121
 #[test]
 fn a_client_that_does_not_wait_finds_a_holder_with_a_round_trip_of_seconds() {
     for (world, round_trip) in
@@ -31,11 +32,14 @@ fn a_holder_that_is_not_measured_gets_four_round_trips_of_the_others() {
     world.nodes[12].answer_time = 7900;
     assert_eq!(world.connect(&mut locator(|_| {})), Ok(12));
     assert_eq!((1..12).filter(|number| world.requests_to(*number) > 0).count(), 8);
+}
 
-    // Measuring began late, and has ended before the time of the others.
-    let mut world = World::outsider(12).holding(&[12]).far(2000);
-    world.nodes[12].answer_time = 100_000;
+// NC-MEM-121
+#[test]
+fn a_channel_that_no_distant_member_has_is_reported_as_missing_after_four_round_trips() {
+    let mut world = World::outsider(12).far(2000);
     assert_fails(world.connect(&mut locator(|_| {})), true, "no member");
+    assert!((8000..60_000).contains(&world.now), "{}", world.now);
 }
 
 #[test]
