@@ -566,7 +566,7 @@ impl<Rt: Runtime> Node<Rt> {
         let (runtime, remote) = (Arc::clone(&self.0), address.as_ref().parse::<Remote>());
         Rt::try_run(async move {
             let remote = remote?;
-            let _kept = runtime.loan.keep();
+            let _kept = runtime.directory.keep();
             if runtime.other_holder().await?.is_some() {
                 let what = "dial() works only in the program that holds the data directory";
                 return Err(Error::new(ErrorKind::Locked, what));

@@ -271,7 +271,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).of(name));
         }
-        let _kept = route.is_here().then(|| self.runtime.loan.keep());
+        let _kept = route.is_here().then(|| self.runtime.directory.keep());
         if route.is_here() && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
             let (content, settings) = (self.content.clone(), self.settings.clone());
@@ -304,11 +304,13 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 if !self.runtime.settings.borrows() {
                     return Ok(sender);
                 }
-                let (loan, name, connector) =
-                    (Arc::clone(&self.runtime.loan), sender.name().clone(), route.connector()?);
+                let (directory, name, connector) =
+                    (Arc::clone(&self.runtime.directory), sender.name().clone(), route.connector()?);
                 // Like the log, it creates no channel that was deleted, and has no time limit.
                 let later = SenderBuilder { create: false, give_up: None, ..self };
-                return Ok(sender.borrowing(&loan, Box::new(move || later.publish(name, &route, connector))));
+                return Ok(
+                    sender.borrowing(&directory, Box::new(move || later.publish(name, &route, connector)))
+                );
             }
         }
         let publisher = self.publish(name, &route, route.connector()?);

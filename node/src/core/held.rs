@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 /// Entries of nodes that are gone are dropped above this number.
 const MAX_ENTRIES: usize = 256;
 
-static HELD: Mutex<BTreeMap<PathBuf, Weak<()>>> = Mutex::new(BTreeMap::new());
+static HELD: Mutex<BTreeMap<PathBuf, Weak<dyn Send + Sync>>> = Mutex::new(BTreeMap::new());
 
 /// Who has locked a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,15 +23,14 @@ pub(crate) enum Holder {
     Closing,
 }
 
-/// Notes that this program has locked `dir`, for as long as the result lives. Blocks.
-pub(crate) fn hold(dir: &Path) -> Arc<()> {
-    let (dir, alive) = (canonical(dir), Arc::new(()));
+/// Notes that this program has locked `dir`, for as long as `node` lives. Blocks.
+pub(crate) fn hold(dir: &Path, node: &Arc<impl Send + Sync + 'static>) {
+    let (dir, node) = (canonical(dir), Arc::downgrade(node));
     let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
     if held.len() >= MAX_ENTRIES {
         held.retain(|_, node| node.strong_count() > 0);
     }
-    held.insert(dir, Arc::downgrade(&alive));
-    alive
+    held.insert(dir, node);
 }
 
 /// Notes that this program gives `dir` to another one. Blocks.
@@ -62,7 +61,8 @@ mod tests {
     fn a_directory_is_known_by_any_path_until_its_node_is_gone() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(holder(dir.path()), Holder::OtherProgram);
-        let node = hold(dir.path());
+        let node = Arc::new(());
+        hold(dir.path(), &node);
         assert_eq!(holder(&dir.path().join(".")), Holder::ThisProgram);
         drop(node);
         assert_eq!(holder(dir.path()), Holder::Closing);

@@ -113,7 +113,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         names: Names,
         remote: Option<Remote>,
     ) -> Result<Vec<LogInfo>, Error> {
-        let _kept = remote.is_none().then(|| self.loan.keep());
+        let _kept = remote.is_none().then(|| self.directory.keep());
         if remote.is_none() && self.serves_channels().await? {
             let node = self.node();
             return Rt::spawn_blocking(move || node.list(None, &names, usize::MAX)).await?;

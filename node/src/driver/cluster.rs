@@ -23,6 +23,7 @@ use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
 use crate::driver::carry::carry;
 use crate::driver::lan::{Lan, with_scopes};
+use crate::driver::node_runtime::repeat;
 use crate::driver::waiting::{pause, within};
 use crate::driver::{Datagrams, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
@@ -212,18 +213,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 LateDatagrams::GivenUp => return false,
             }
         }
-        let (node, mut timer) = (Arc::downgrade(self), self.runtime().timer());
-        let until = timer.now().plus(PORT_TIME);
+        let (node, until) = (Arc::downgrade(self), self.now().plus(PORT_TIME));
+        let bind = move |runtime: Arc<Self>| match Rt::datagrams(address) {
+            Err(_) if runtime.now() < until => Poll::Pending,
+            found => Poll::Ready(found),
+        };
         self.spawn_until_shutdown(async move {
-            let found = loop {
-                match Rt::spawn_blocking(move || Rt::datagrams(address)).await {
-                    Ok(Err(_)) if timer.now() < until => {
-                        let next = timer.now().plus(PORT_PAUSE);
-                        poll_fn(|cx| timer.poll(Some(next), cx)).await;
-                    }
-                    found => break found,
-                }
-            };
+            let found = repeat(node.clone(), Duration::ZERO, PORT_PAUSE, bind).await;
             let Some(runtime) = node.upgrade() else { return };
             match found {
                 Ok(Ok(socket)) => runtime.set_datagrams(socket.into()),

@@ -8,6 +8,7 @@ mod bucket;
 mod directory;
 mod listening;
 mod memory;
+mod repeat;
 mod shutdown;
 
 use std::future::{Future, poll_fn};
@@ -22,13 +23,14 @@ use std::time::Duration;
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
 use netchan_proto::{Compression, Instant, Pattern, Side};
 use netchan_store::bucket::BucketOptions;
-use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
+use netchan_store::{Standby, Store, StoreOptions};
 
+pub(super) use self::repeat::repeat;
 use self::shutdown::{Shutdown, Stage};
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
 use crate::core::defaults::Defaults;
-use crate::core::loan::Loan;
+use crate::core::directory::Directory;
 use crate::core::node::NodeCore;
 use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
@@ -147,22 +149,16 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Has a store once this program holds the data directory.
     node: RwLock<NodeCore>,
     pub(super) tokens: Arc<CurrentTokens>,
-    /// Set once this program has held the data directory.
-    holding: Mutex<Option<Arc<()>>>,
-    pub(crate) loan: Arc<Loan>,
-    offers: Mutex<directory::Offers>,
+    /// Says whether this program holds, borrows, awaits or returns the data directory.
+    pub(crate) directory: Arc<Directory>,
     /// The failure to close the store of a directory that it has returned, which the shutdown reports.
     lost_at_return: OnceLock<Error>,
     /// The task that accepts on the socket in the data directory. It ends with a return.
     socket_task: Tasks<Rt::TaskHandle>,
-    /// Locked while a thread looks for the holder of the data directory.
-    finding: Arc<Mutex<()>>,
     bucket: bucket::Progress,
     local_addr: OnceLock<SocketAddr>,
     spare_port: Arc<SparePort>,
     port_asked_at: Mutex<Option<Instant>>,
-    /// Locked while this node is the standby of its data directory.
-    standing_by: Mutex<Option<StandbyLock>>,
     /// For datagrams, on the same port.
     datagrams: OnceLock<Arc<Datagrams>>,
     pub(super) late_datagrams: Mutex<LateDatagrams>,
@@ -220,18 +216,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             )?),
             tokens,
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
+            directory: Arc::new(Directory::new(settings.in_memory)),
             settings,
-            holding: Mutex::default(),
-            loan: Arc::default(),
-            offers: Mutex::default(),
             lost_at_return: OnceLock::new(),
             socket_task: Tasks::default(),
-            finding: Arc::default(),
             bucket: bucket::Progress::default(),
             local_addr: OnceLock::new(),
             spare_port,
             port_asked_at: Mutex::default(),
-            standing_by: Mutex::default(),
             datagrams: OnceLock::new(),
             late_datagrams: Mutex::default(),
             neighbours: Mutex::default(),
@@ -246,10 +238,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             turned_away: Arc::default(),
             shutdown: Shutdown::default(),
         });
-        if let Some(dir) = &runtime.settings.data_dir
-            && !runtime.settings.guest
-        {
-            runtime.open_directory(dir).await?;
+        if runtime.settings.data_dir.is_some() && !runtime.settings.guest {
+            runtime.open_directory().await?;
             runtime.wait_for_role().await?;
         }
         if runtime.settings.data_dir.is_none() && runtime.settings.listen.is_some() {
@@ -375,7 +365,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         };
         let is_passed_on = !trusted
             && self.settings.data_dir.is_some()
-            && (self.loan.is_returning() || !node.has_directory());
+            && (self.directory.custody(|custody| custody.is_returning()) || !node.has_directory());
         match node.budget().admit(address.map(|at| at.ip().to_canonical()), trusted) {
             Ok(permit) if is_passed_on => self.pass_on(stream, address, permit),
             Ok(permit) => {
@@ -417,22 +407,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Looks for vanished peers from time to time, while there are any connections.
     fn check_peers(self: &Arc<Self>) {
-        let (node, mut timer) = (Arc::downgrade(self), self.runtime.timer());
         // With the time until a check, and until the system sends again, this is the whole time of keepalive.
         let Keepalive { idle, interval, probes, .. } = self.settings.keepalive;
         let limit = idle + interval * probes.saturating_sub(2);
-        self.spawn_until_shutdown(async move {
-            loop {
-                let next = timer.now().plus(interval);
-                poll_fn(|cx| timer.poll(Some(next), cx)).await;
-                let Some(node) = node.upgrade() else { return };
-                let port = node.local_addr().map_or(0, |address| address.port());
-                let check = move || node.peers.check(port, next, limit);
-                if !Rt::spawn_blocking(check).await.unwrap_or(false) {
-                    return;
-                }
-            }
+        let checks = repeat(Arc::downgrade(self), interval, interval, move |node| {
+            let port = node.local_addr().map_or(0, |address| address.port());
+            if node.peers.check(port, node.now(), limit) { Poll::Pending } else { Poll::Ready(()) }
         });
+        self.spawn_until_shutdown(async move { drop(checks.await) });
     }
 
     /// The socket for datagrams on the port that this node listens on.

@@ -68,7 +68,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     ) -> Result<DisconnectReason, Error> {
         let (stream, peer) = (TlsStream::new(stream, Security::Plain), "a stream");
         // The peer may have no way to connect again.
-        let kept = self.loan.keep();
+        let kept = self.directory.keep();
         let Some(socket) = self.other_holder().await? else {
             return Ok(self.serve(stream, side, false, peer).await);
         };

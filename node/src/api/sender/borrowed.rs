@@ -9,7 +9,7 @@ use netchan_store::Log;
 use super::waiting::has_ended;
 use super::{AckFuture, Destination, Sender};
 use crate::client::publisher::Publisher;
-use crate::core::loan::{Loan, Movable};
+use crate::core::directory::{Directory, Movable};
 use crate::core::tally::Counted;
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -18,7 +18,7 @@ type StartPublisher = Box<dyn FnOnce() -> Publisher + Send>;
 
 /// The state that the clones of such a sender share.
 pub(super) struct Borrowed {
-    loan: Arc<Loan>,
+    directory: Arc<Directory>,
     log: Log,
     start: Mutex<Option<StartPublisher>>,
     next: OnceLock<Destination>,
@@ -35,17 +35,17 @@ impl Movable for Borrowed {
 }
 
 impl Sender {
-    /// Has a local sender go on with the publisher from `start` when `loan` ends.
-    pub(crate) fn borrowing(self, loan: &Arc<Loan>, start: StartPublisher) -> Sender {
+    /// Has a local sender go on with the publisher from `start` when `directory` is returned.
+    pub(crate) fn borrowing(self, directory: &Arc<Directory>, start: StartPublisher) -> Sender {
         let Destination::Local { log, .. } = &self.to else { return self };
         let borrowed = Arc::new(Borrowed {
-            loan: Arc::clone(loan),
+            directory: Arc::clone(directory),
             log: log.clone(),
             start: Mutex::new(Some(start)),
             next: OnceLock::new(),
             kept: OnceLock::new(),
         });
-        loan.add(&borrowed);
+        directory.add(&borrowed);
         Sender { borrowed: Some(borrowed), ..self }
     }
 
@@ -70,13 +70,13 @@ impl Sender {
 
     /// The sender does not move while the result lives.
     pub(super) fn stay(&self) -> Option<Counted> {
-        self.borrowed.as_ref().map(|borrowed| borrowed.loan.keep())
+        self.borrowed.as_ref().map(|borrowed| borrowed.directory.keep())
     }
 
     /// Unless it has moved, its node keeps the directory until the last clone is dropped.
     pub(super) fn stay_for_good(&self) {
         if let Some(borrowed) = self.borrowed.as_ref().filter(|borrowed| borrowed.kept.get().is_none()) {
-            let kept = borrowed.loan.keep();
+            let kept = borrowed.directory.keep();
             if borrowed.next.get().is_none() {
                 let _ = borrowed.kept.set(kept);
             }

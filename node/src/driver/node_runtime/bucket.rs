@@ -16,13 +16,12 @@ use std::task::{Poll, Wake};
 use std::time::Duration;
 
 use netchan_store::StoreError;
-use netchan_store::bucket::{BucketError, BucketOptions, BucketRole, Replica};
+use netchan_store::bucket::{BucketError, BucketRole, Replica};
 
-use super::was_shut_down;
+use super::{repeat, was_shut_down};
 use crate::core::location;
 use crate::core::node::NodeCore;
 use crate::driver::tasks::Waiters;
-use crate::driver::waiting::pause;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
@@ -63,13 +62,9 @@ impl Drop for Progress {
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
-    /// Takes the data directory for a replica, and listens. `false`: another program has it. Blocks; `finding` is locked.
-    pub(super) fn take_for_bucket(
-        self: &Arc<Self>,
-        dir: &Path,
-        bucket: &BucketOptions,
-    ) -> Result<bool, Error> {
-        let Some(replica) = location::start_replica(dir, bucket)? else { return Ok(false) };
+    /// Takes the data directory for a replica, and listens. `false`: another program has it. Blocks; the caller has the turn.
+    pub(super) fn take_for_bucket(self: &Arc<Self>, dir: &Path) -> Result<bool, Error> {
+        let Some(replica) = self.start_replica()? else { return Ok(false) };
         let prepared = self.new_node(None).and_then(|node| Ok((node, self.listeners(dir)?)));
         let (node, listeners) = prepared.inspect_err(|_| {
             replica.give_up_after(PATIENCE);
@@ -90,15 +85,18 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.replace_node(&node.with_replica(Arc::clone(replica)));
     }
 
-    /// Starts the next replica. `None`: another program has the data directory. Blocks.
-    fn follow_again(&self) -> Result<Option<Arc<Replica>>, Error> {
-        let _turn = lock(&self.finding);
+    /// Returns `None` if another program has the data directory. Blocks; the caller has the turn.
+    fn start_replica(&self) -> Result<Option<Arc<Replica>>, Error> {
         let bucket = self.settings.bucket.as_ref().filter(|_| !self.is_closing());
-        let replica = location::start_replica(self.data_dir()?, bucket.ok_or_else(was_shut_down)?)?;
-        if let Some(replica) = &replica {
-            self.set_replica(self.new_node(None)?, replica);
-        }
-        Ok(replica)
+        location::start_replica(self.data_dir()?, bucket.ok_or_else(was_shut_down)?)
+    }
+
+    /// Starts the next replica. Pending while another program has the data directory. Blocks.
+    fn follow_again(self: Arc<Self>) -> Poll<Result<Arc<Replica>, Error>> {
+        let _turn = lock(&self.directory.turn);
+        let Some(replica) = self.start_replica()? else { return Poll::Pending };
+        self.set_replica(self.new_node(None)?, &replica);
+        Poll::Ready(Ok(replica))
     }
 
     /// Waits until a node whose replica has started is owner or follower. Shuts it down if it can be neither.
@@ -168,14 +166,7 @@ async fn supervise<Rt: Runtime>(
             return Err(error);
         }
         tracing::info!(%error, "following the bucket again");
-        replica = loop {
-            let node = alive(runtime)?;
-            let timer = node.runtime.timer();
-            match Rt::spawn_blocking(move || node.follow_again()).await?? {
-                Some(replica) => break replica,
-                None => pause(timer, LOCKED_PAUSE).await,
-            }
-        };
+        replica = repeat(runtime.clone(), Duration::ZERO, LOCKED_PAUSE, NodeRuntime::follow_again).await??;
     }
 }
 
@@ -207,7 +198,7 @@ async fn take_role<Rt: Runtime>(
         BucketRole::Follower => {
             let runtime = alive(runtime)?;
             let join = move || {
-                let _turn = lock(&runtime.finding);
+                let _turn = lock(&runtime.directory.turn);
                 if runtime.is_closing() { Ok(()) } else { runtime.join_cluster(&node) }
             };
             Rt::spawn_blocking(join).await??;
@@ -220,8 +211,8 @@ async fn take_role<Rt: Runtime>(
 
 /// Opens the store of an owner, and serves it. Blocks, in safe mode for as long as the bucket is away.
 fn open_store<Rt: Runtime>(runtime: &Weak<NodeRuntime<Rt>>, replica: Arc<Replica>) -> Result<(), Error> {
-    let finding = Arc::clone(&alive(runtime)?.finding);
-    let _turn = lock(&finding);
+    let turn = Arc::clone(&alive(runtime)?.directory.turn);
+    let _turn = lock(&turn);
     let options = alive(runtime)?.settings.store.clone();
     let store = replica.open_store(options)?;
     let prepared = alive(runtime).and_then(|runtime| Ok((runtime.new_node(Some(store.clone()))?, runtime)));

@@ -1,87 +1,82 @@
-//! Takes the data directory, and returns it.
+//! Takes the data directory and returns it, as [`Custody`](crate::core::custody::Custody) decides.
 //!
-//! There is one rule: a shared node that is no standby and has no bucket only borrows the directory, and returns it when a standby
-//! waits. Its handles then reconnect as after any change of the holder, and its port passes connections on.
+//! A store is opened before the custody says that the node has it, and closed after the custody says that it is being returned. Both
+//! happen within one turn, so the next thread that gets the turn finds the store and the custody in agreement.
+//!
+//! After a return the node's handles reconnect as after any change of the holder, and its port passes connections on.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use netchan_proto::Instant;
+use netchan_proto::LogOptions;
+use netchan_store::Store;
 
 use super::listening::TrustedListener;
-use super::{POLL_PAUSE, Settings, Stage, was_shut_down};
-use crate::core::held::{self, Holder};
+use super::{POLL_PAUSE, Settings, Stage, repeat, was_shut_down};
+use crate::core::custody::{self, Look, Role, Seek, Taken};
+use crate::core::held;
 use crate::core::location::{self, Location};
 use crate::core::node::NodeCore;
-use crate::driver::waiting::pause;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::wake::lock;
 
-/// How long a new node waits for a dropped one of this program to close the same data directory, and how often it looks.
-const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);
-const CLOSING_PAUSE: Duration = Duration::from_millis(2);
-/// How often a borrower looks for a standby. That is only a locked file, which wakes nobody.
+/// A node that starts tries the directory this often. A dropped node closes it within milliseconds, and the program waits meanwhile.
+const START_PAUSE: Duration = Duration::from_millis(2);
+/// A borrower looks for a standby this often, since that is only a locked file and wakes nobody. Each look wakes an idle program.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long connections may take to finish before a return. With [`GIVE_WAY_TIME`], it stays below the time that requests wait.
+/// Connections may take this long to finish before a return. With the time that is left to the standby, it stays below the time that
+/// requests wait.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
-/// How long a free directory is left to the standby (NC-DSK-115). Nothing is served meanwhile, and the standby may be suspended.
-const GIVE_WAY_TIME: Duration = Duration::from_secs(2);
-/// How long a borrower keeps the directory after the standby has failed to take it. The time doubles with each try.
-const MIN_BACKOFF: Duration = Duration::from_secs(15);
-const MAX_BACKOFF: Duration = Duration::from_secs(600);
-
-/// This node's attempts to leave the directory to the standby that waits now.
-#[derive(Debug, Default)]
-pub(super) struct Offers {
-    last: Option<Instant>,
-    backoff: Duration,
-}
 
 impl Settings {
+    pub(super) fn role(&self) -> Role {
+        match self {
+            Settings { guest: true, .. } => Role::Guest,
+            Settings { bucket: Some(_), .. } => Role::Bucket,
+            Settings { standby: true, .. } => Role::Standby,
+            Settings { shared: true, .. } => Role::Borrower,
+            _ => Role::Exclusive,
+        }
+    }
+
     pub(crate) fn borrows(&self) -> bool {
-        self.shared && !self.standby && self.bucket.is_none()
+        self.role() == Role::Borrower
     }
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Holds the data directory, or finds that another program does and may. Waits for a node of this program that
     /// was dropped and is still writing.
-    pub(super) async fn open_directory(self: &Arc<Self>, dir: &Path) -> Result<(), Error> {
-        let until = self.now().plus(CLOSING_TIMEOUT);
-        while self.find().await?.is_some() && !self.settings.shared {
-            let path = dir.to_owned();
-            let what = match Rt::spawn_blocking(move || held::holder(&path)).await? {
-                Holder::Closing if self.now() < until => {
-                    self.pause(CLOSING_PAUSE).await;
-                    continue;
-                }
-                Holder::OtherProgram => "another program holds this data directory",
-                Holder::ThisProgram | Holder::Closing => {
-                    "this program still holds this data directory: drop the earlier Node and all its senders and \
-                     receivers, or call its shutdown(), which closes the directory for all of them"
-                }
-            };
-            return Err(Error::new(ErrorKind::Locked, what).about(dir.display()));
-        }
-        Ok(())
+    pub(super) async fn open_directory(self: &Arc<Self>) -> Result<(), Error> {
+        let began = self.now();
+        let attempt = move |runtime: Arc<Self>| {
+            if ready!(runtime.take_directory()?).is_none() || runtime.settings.shared {
+                return Poll::Ready(Ok(()));
+            }
+            let dir = runtime.data_dir()?;
+            match custody::refusal(held::holder(dir), runtime.now().since(began)) {
+                Some(what) => Poll::Ready(Err(Error::new(ErrorKind::Locked, what).about(dir.display()))),
+                None => Poll::Pending,
+            }
+        };
+        repeat(Arc::downgrade(self), Duration::ZERO, START_PAUSE, attempt).await?
     }
 
     /// The socket of the program that holds the data directory, or `None` if this one does.
     pub(in crate::driver) async fn find(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
-        while !self.is_closing() {
-            if self.keeps_directory() {
-                return Ok(None);
-            }
-            let (runtime, dir) = (Arc::clone(self), self.data_dir()?.to_path_buf());
-            match Rt::spawn_blocking(move || runtime.take_directory(&dir)).await?? {
-                Poll::Ready(socket) => return Ok(socket),
-                Poll::Pending => self.pause(POLL_PAUSE).await,
-            }
+        // These answers must not wait for the turn, which is taken for as long as a bucket is away.
+        if self.is_closing() {
+            return Err(was_shut_down());
         }
-        Err(was_shut_down())
+        if self.keeps_directory() {
+            return Ok(None);
+        }
+        self.data_dir()?;
+        let attempt = |runtime: Arc<Self>| runtime.take_directory()?.map(Ok);
+        repeat(Arc::downgrade(self), Duration::ZERO, POLL_PAUSE, attempt).await?
     }
 
     /// See [`Node::check_directory`](crate::Node::check_directory).
@@ -93,42 +88,38 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Returns true if this program has the directory, and is not just returning it.
     pub(super) fn keeps_directory(&self) -> bool {
-        !self.loan.is_returning() && self.node().has_directory()
+        self.directory.custody(|custody| custody.keeps_directory())
     }
 
-    /// Tries to hold the data directory, one thread at a time. Pending while that changes hands. Blocks.
-    fn take_directory(self: &Arc<Self>, dir: &Path) -> Result<Poll<Option<PathBuf>>, Error> {
-        let _turn = lock(&self.finding);
-        if self.is_closing() || self.loan.is_returning() {
-            return Ok(Poll::Pending);
-        }
-        if self.node().has_directory() {
-            return Ok(Poll::Ready(None));
-        }
-        if self.settings.guest {
-            return Ok(Poll::Ready(Some(location::socket_path(dir))));
-        }
-        if let Some(bucket) = &self.settings.bucket {
-            return Ok(Poll::Ready(
-                (!self.take_for_bucket(dir, bucket)?).then(|| location::socket_path(dir)),
-            ));
-        }
-        let is_wanted = !self.settings.standby && self.is_wanted();
-        let offered = lock(&self.offers).last.map_or(Duration::MAX, |at| self.now().since(at));
-        if offered < GIVE_WAY_TIME {
-            return Ok(Poll::Pending);
-        }
+    /// Tries to hold the data directory, and returns the holder's socket if that fails. Pending while it changes hands. Blocks.
+    fn take_directory(self: &Arc<Self>) -> Result<Poll<Option<PathBuf>>, Error> {
+        let _turn = lock(&self.directory.turn);
+        let (dir, role) = (self.data_dir()?, self.settings.role());
+        let standby_waits = role.gives_way() && self.node().standby().is_waiting();
+        let (now, is_closing) = (self.now(), self.is_closing());
+        let action = self.directory.custody(|custody| custody.seek(role, now, standby_waits, is_closing));
         let open = if self.settings.only_reads { location::find_for_reading } else { Rt::open_directory };
-        let store = match open(dir, self.settings.store.clone())? {
-            Location::Socket(socket) => return Ok(Poll::Ready(Some(socket))),
-            // Only opening tells that the directory is free.
-            Location::Owned(store) if is_wanted && offered >= MIN_BACKOFF => {
-                store.close();
-                lock(&self.offers).last = Some(self.now());
-                return Ok(Poll::Pending);
-            }
-            Location::Owned(store) => store,
-        };
+        Ok(Poll::Ready(match action {
+            Seek::Fail => return Err(was_shut_down()),
+            Seek::Wait => return Ok(Poll::Pending),
+            Seek::Serve => None,
+            Seek::Connect => Some(location::socket_path(dir)),
+            Seek::StartReplica => (!self.take_for_bucket(dir)?).then(|| location::socket_path(dir)),
+            Seek::Open | Seek::Probe => match open(dir, self.settings.store.clone())? {
+                Location::Socket(socket) => Some(socket),
+                Location::Owned(store) if action == Seek::Probe => {
+                    store.close();
+                    let now = self.now();
+                    self.directory.custody(|custody| custody.gave_way(now));
+                    return Ok(Poll::Pending);
+                }
+                Location::Owned(store) => self.serve_store(dir, &store).map(|()| None)?,
+            },
+        }))
+    }
+
+    /// Serves a store that was just opened, or closes it again. Blocks; the caller has the turn.
+    fn serve_store(self: &Arc<Self>, dir: &Path, store: &Store) -> Result<(), Error> {
         // The socket may be that of a writer on another machine.
         let is_onlooker = self.settings.only_reads && store.is_read_only();
         let listeners = || if is_onlooker { Ok(Vec::new()) } else { self.listeners(dir) };
@@ -136,41 +127,49 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let (node, listeners) = prepared.inspect_err(|_| store.close())?;
         self.replace_node(&node);
         self.begin_holding(dir, listeners);
-        if self.stage() == Stage::Running {
-            self.join_cluster(&node)?;
-        }
-        Ok(Poll::Ready(None))
+        if self.stage() == Stage::Running { self.join_cluster(&node) } else { Ok(()) }
     }
 
+    /// Reports that the directory is taken, and accepts connections. Blocks; the caller has the turn.
     pub(super) fn begin_holding(self: &Arc<Self>, dir: &Path, listeners: Vec<TrustedListener<Rt>>) {
-        *lock(&self.holding) = Some(held::hold(dir));
-        // Only now that the port is bound: a borrower takes its own back as soon as no standby waits.
-        if lock(&self.standing_by).take().is_some() {
-            self.listen_when_free();
-        }
+        held::hold(dir, &self.directory);
+        let action = self.directory.custody(|custody| custody.taken(self.settings.role()));
+        // A return ends the task of the socket, so that task must exist before one can begin.
         listeners.into_iter().for_each(|listener| self.accept(listener));
-        if self.settings.borrows() {
-            self.spawn_until_shutdown(return_when_wanted(Arc::downgrade(self)));
+        match action {
+            Taken::Keep => {}
+            Taken::Succeed(claim) => {
+                drop(claim);
+                self.listen_when_free();
+            }
+            Taken::Watch => self.spawn_until_shutdown(return_when_wanted(Arc::downgrade(self))),
         }
     }
 
-    /// Returns true if a standby waits. Otherwise it forgets the offers, since the next standby is another one. Blocks.
-    fn is_wanted(&self) -> bool {
-        let is_wanted = self.node().standby().is_waiting();
-        if !is_wanted {
-            *lock(&self.offers) = Offers::default();
+    /// Becomes the standby of the data directory, unless there is one. Blocks.
+    pub(super) fn claim_directory(&self) {
+        let (_turn, node) = (lock(&self.directory.turn), self.node());
+        if !self.directory.custody(|custody| custody.may_claim()) {
+            return;
         }
-        is_wanted
+        let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
+        let own = own.map(netchan_proto::Settings::from).unwrap_or_default();
+        match node.standby().claim_with(&own, &self.settings.defaults) {
+            Ok(Some(claim)) => self.directory.custody(|custody| custody.claimed(claim)),
+            Ok(None) => {}
+            // On a full disk it serves all the same, and tries again with the next call.
+            Err(error) => tracing::debug!(%error, "cannot become the standby"),
+        }
     }
 
     /// Blocks.
     fn is_return_due(&self) -> bool {
-        let is_time =
-            |Offers { last, backoff }: &Offers| last.is_none_or(|at| self.now().since(at) >= *backoff);
-        // Closing the store would lose the records that wait for space.
-        self.is_wanted()
-            && is_time(&lock(&self.offers))
-            && self.node().store().is_some_and(|store| !store.is_stalled())
+        let node = self.node();
+        let (standby_waits, now) = (node.standby().is_waiting(), self.now());
+        match self.directory.custody(|custody| custody.look(now, standby_waits)) {
+            Look::Keep => false,
+            Look::ReturnUnlessStalled => node.store().is_some_and(|store| !store.is_stalled()),
+        }
     }
 
     /// Carries out a return that has begun.
@@ -188,34 +187,32 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Closes the store of `holder`, and goes on without one. Blocks.
     fn release(self: &Arc<Self>, holder: &NodeCore) -> Result<(), Error> {
-        let _turn = lock(&self.finding);
-        if self.is_closing() {
+        let _turn = lock(&self.directory.turn);
+        let is_closing = self.is_closing();
+        if !self.directory.custody(|custody| custody.may_release(is_closing)) {
             return Ok(());
         }
         let node = self.new_node(None)?;
         held::release(self.data_dir()?);
         let closed = holder.close().inspect_err(|error| drop(self.lost_at_return.set(error.clone())));
-        let mut offers = lock(&self.offers);
-        *offers =
-            Offers { last: Some(self.now()), backoff: (offers.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF) };
-        drop(offers);
+        let now = self.now();
         self.replace_node(&node);
-        self.loan.end_return();
+        self.directory.custody(|custody| custody.returned(now));
         // The id belongs to the directory, so a member goes on under another one.
         closed.and(self.join_cluster(&node))
     }
 }
 
 /// The task holds its node only for moments, so that dropping the node ends it.
-async fn return_when_wanted<Rt: Runtime>(runtime: Weak<NodeRuntime<Rt>>) {
-    while let Some(timer) = runtime.upgrade().map(|runtime| runtime.runtime.timer()) {
-        pause(timer, LOOK_INTERVAL).await;
-        let looking = Weak::clone(&runtime);
-        let due =
-            Rt::spawn_blocking(move || looking.upgrade().filter(|runtime| runtime.is_return_due())).await;
-        let Ok(Some(runtime)) = due else { continue };
+async fn return_when_wanted<Rt: Runtime>(weak: Weak<NodeRuntime<Rt>>) {
+    let look = |runtime: Arc<NodeRuntime<Rt>>| match runtime.is_return_due() {
+        true => Poll::Ready(runtime),
+        false => Poll::Pending,
+    };
+    while weak.strong_count() > 0 {
+        let Ok(runtime) = repeat(weak.clone(), LOOK_INTERVAL, LOOK_INTERVAL, look).await else { continue };
         // A busy program keeps the directory for many short moments, so one try might always miss.
-        let begin = || runtime.stage() == Stage::Running && runtime.loan.begin_return();
+        let begin = || runtime.directory.begin_return(runtime.stage() != Stage::Running);
         if runtime.poll_until(runtime.now().plus(LOOK_INTERVAL), begin).await {
             if let Err(error) = runtime.return_directory().await {
                 tracing::error!(%error, "returning the data directory has failed");

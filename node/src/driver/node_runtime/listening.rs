@@ -12,9 +12,8 @@ use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
 use netchan_proto::wire::Request;
-use netchan_proto::{LogOptions, Settings};
 
-use super::Stage;
+use super::{Stage, repeat, was_shut_down};
 use crate::core::config::{is_reachable, may_listen};
 use crate::core::location;
 use crate::core::spare_port::ANY_PORT;
@@ -40,18 +39,25 @@ pub(super) type TrustedListener<Rt> = (<Rt as Runtime>::Listener, bool);
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// See [`Node::hold`](crate::Node::hold).
     pub(crate) async fn hold(self: &Arc<Self>) -> Result<bool, Error> {
-        if self.holds().await? || self.node().has_directory() {
+        if self.stage() != Stage::Running {
+            return Err(was_shut_down());
+        }
+        match self.find().await {
+            // The node with the bucket may come back. For a standby, no program is left that it could succeed.
+            Err(error) if error.kind() == ErrorKind::NeedsBucket && !self.settings.standby => {}
+            found => drop(found?),
+        }
+        if self.directory.custody(|custody| custody.has_directory()) {
             return self.wait_for_role().await.map(|()| true);
         }
         if self.settings.standby {
-            // If the directory is free and needs a bucket, no program is left that this one could succeed.
-            self.find().await?;
             self.stand_by().await?;
         }
-        // The holder would acknowledge records without the bucket.
-        let may_relay = !self.settings.guest && self.settings.bucket.is_none();
-        if may_relay && !self.listens_beside_the_holder().await? && self.ask_for_port().await {
-            self.pause(PORT_PAUSE).await;
+        if self.settings.role().may_relay()
+            && !self.listens_beside_the_holder().await?
+            && let Some(port) = self.port_to_ask_for()
+            && self.ask_holder(port).await
+        {
             self.listens_beside_the_holder().await?;
         }
         Ok(false)
@@ -64,50 +70,35 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return Ok(());
         }
         // This comes first: a borrower that has returned the directory cannot be asked, and would keep a port that needs no token.
-        if !self.tokens.get().0.is_empty() && self.ask_holder(ANY_PORT).await {
-            self.pause(PORT_PAUSE).await;
+        if !self.tokens.get().0.is_empty() {
+            self.ask_holder(ANY_PORT).await;
         }
         let runtime = Arc::clone(self);
-        Rt::spawn_blocking(move || {
-            let (_turn, node) = (lock(&runtime.finding), runtime.node());
-            let mut standing_by = lock(&runtime.standing_by);
-            if standing_by.is_some() || node.has_directory() {
-                return;
-            }
-            let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
-            // On a full disk it serves all the same, and tries again with the next call.
-            let claimed = node
-                .standby()
-                .claim_with(&own.map(Settings::from).unwrap_or_default(), &runtime.settings.defaults);
-            *standing_by = claimed
-                .inspect_err(|error| tracing::debug!(%error, "cannot become the standby"))
-                .ok()
-                .flatten();
-        })
-        .await
+        Rt::spawn_blocking(move || runtime.claim_directory()).await
     }
 
-    /// Asks the program that holds the data directory for the port of the settings, which it may have taken because it was free. Returns
-    /// whether it gives the port up.
-    async fn ask_for_port(self: &Arc<Self>) -> bool {
-        let address = self.settings.listen.as_ref().filter(|_| self.settings.must_listen);
-        let port = address.and_then(|address| address.rsplit_once(':')?.1.parse().ok());
-        let (Some(port), now) = (port, self.now()) else { return false };
-        {
-            // Another program may hold the directory by now.
-            let mut asked_at = lock(&self.port_asked_at);
-            if asked_at.is_some_and(|at| now.since(at) < PORT_ASK_INTERVAL) {
-                return false;
-            }
-            *asked_at = Some(now);
+    /// The port of the settings, if it is time to ask the holder of the data directory for it. That may have taken it because it was free.
+    fn port_to_ask_for(&self) -> Option<u16> {
+        let address = self.settings.listen.as_ref().filter(|_| self.settings.must_listen)?;
+        let (port, now) = (address.rsplit_once(':')?.1.parse().ok()?, self.now());
+        // It asks again, because another program may hold the directory by now.
+        let mut asked_at = lock(&self.port_asked_at);
+        if asked_at.is_some_and(|at| now.since(at) < PORT_ASK_INTERVAL) {
+            return None;
         }
-        self.ask_holder(port).await
+        *asked_at = Some(now);
+        Some(port)
     }
 
+    /// Asks the holder of the data directory to close `port`, and gives it time for that. Returns whether it has agreed.
     async fn ask_holder(self: &Arc<Self>, port: u16) -> bool {
         let asking = Arc::clone(self).request(Request::FreePort(port), None);
         let asking = async { asking.await.map_err(io::Error::other) };
-        within(&mut self.runtime.timer(), PORT_ASK_TIME, asking).await.is_ok()
+        let has_agreed = within(&mut self.runtime.timer(), PORT_ASK_TIME, asking).await.is_ok();
+        if has_agreed {
+            self.pause(PORT_PAUSE).await;
+        }
+        has_agreed
     }
 
     async fn listens_beside_the_holder(self: &Arc<Self>) -> Result<bool, Error> {
@@ -117,11 +108,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Listens on the configured address while another program holds the data directory. Blocks. `false`: the port is in use.
     fn listen_beside_the_holder(self: &Arc<Self>) -> Result<bool, Error> {
-        let _turn = lock(&self.finding);
+        let _turn = lock(&self.directory.turn);
         let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) else {
             return Ok(true);
         };
-        if self.node().has_directory() || self.is_closing() {
+        if self.directory.custody(|custody| custody.has_directory()) || self.is_closing() {
             return Ok(true);
         }
         match self.bind(address)? {
@@ -167,7 +158,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         };
         let bound = self.bind(address);
         if matches!(&bound, Ok(Err(error)) if error.kind() == io::ErrorKind::AddrInUse)
-            && lock(&self.standing_by).is_some()
+            && self.directory.custody(|custody| custody.is_standing_by())
         {
             // The program that has returned the directory may have the port, and passes its connections on to this node.
             if self.settings.must_listen {
@@ -316,22 +307,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 }
 
-/// Calls `act` from time to time until it returns true. It may block, and `finding` is locked for it.
+/// Calls `act` from time to time until it returns true. It may block, and has the turn of the directory.
 async fn retry<Rt: Runtime>(
     runtime: Weak<NodeRuntime<Rt>>,
     act: impl FnOnce(&Arc<NodeRuntime<Rt>>) -> bool + Clone + Send + 'static,
 ) {
-    while let Some(timer) = runtime.upgrade().map(|runtime| runtime.runtime.timer()) {
-        pause(timer, PORT_RETRY_INTERVAL).await;
-        let (Some(runtime), act) = (runtime.upgrade(), act.clone()) else { return };
-        let attempt = move || {
-            let _turn = lock(&runtime.finding);
-            runtime.stage() != Stage::Running || act(&runtime)
-        };
-        if Rt::spawn_blocking(attempt).await.unwrap_or(true) {
-            return;
-        }
-    }
+    let attempt = move |runtime: Arc<NodeRuntime<Rt>>| {
+        let _turn = lock(&runtime.directory.turn);
+        if runtime.stage() != Stage::Running || act(&runtime) { Poll::Ready(()) } else { Poll::Pending }
+    };
+    let _ = repeat(runtime, PORT_RETRY_INTERVAL, PORT_RETRY_INTERVAL, attempt).await;
 }
 
 fn cannot_listen(address: &str, error: &io::Error) -> Error {

@@ -223,8 +223,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         lock(&self.shutdown.state).stage = Stage::Closing;
         self.stop_serving(until, deadline);
         // Waits for a thread that is just taking over the data directory, whose node must be shut down too.
-        let finding = Arc::clone(&self.finding);
-        Rt::spawn_blocking(move || drop(lock(&finding))).await?;
+        let turn = Arc::clone(&self.directory.turn);
+        Rt::spawn_blocking(move || drop(lock(&turn))).await?;
         self.stop_serving(until, deadline);
         self.forget_seeds();
         self.socket_task.end(until, self.runtime.timer()).await;
