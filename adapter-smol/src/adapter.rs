@@ -88,6 +88,10 @@ impl Runtime for Smol {
         Ok((Listener::Tcp(Arc::new(Async::new(listener)?)), address))
     }
 
+    fn listener_from_std(listener: TcpListener) -> io::Result<Listener> {
+        Ok(Listener::Tcp(Arc::new(Async::new(listener)?)))
+    }
+
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
         let socket = Arc::new(Async::<UdpSocket>::new(os::bind_udp(address)?)?);
         let sending = Arc::clone(&socket);

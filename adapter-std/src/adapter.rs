@@ -86,6 +86,10 @@ impl Runtime for Std {
         Ok((listener.into(), address))
     }
 
+    fn listener_from_std(listener: TcpListener) -> io::Result<Listener> {
+        Ok(listener.into())
+    }
+
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
         let socket: UdpSocket = os::bind_udp(address)?;
         socket.set_nonblocking(true)?;

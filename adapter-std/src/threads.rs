@@ -27,13 +27,11 @@ impl Spawned {
             // Dropped after the task, also if that panics.
             let _end = end;
             let mut task = task;
-            block_until(
-                None,
-                poll_fn(|cx| match Pin::new(&mut stopped).poll(cx) {
-                    Poll::Ready(_) => Poll::Ready(()),
-                    Poll::Pending => task.as_mut().poll(cx),
-                }),
-            );
+            let until_stopped = poll_fn(|cx| match Pin::new(&mut stopped).poll(cx) {
+                Poll::Ready(_) => Poll::Ready(()),
+                Poll::Pending => task.as_mut().poll(cx),
+            });
+            block_until(None, until_stopped);
         };
         if let Err(error) = Builder::new().name("netchan".into()).spawn(run) {
             tracing::error!(%error, "cannot start a thread for a connection or listener; closing it");

@@ -108,6 +108,11 @@ impl Runtime for Tokio {
         Ok((Listener::Tcp(listener), address))
     }
 
+    fn listener_from_std(listener: std::net::TcpListener) -> io::Result<Listener> {
+        listener.set_nonblocking(true)?;
+        TcpListener::from_std(listener).map(Listener::Tcp)
+    }
+
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
         let socket: std::net::UdpSocket = os::bind_udp(address)?;
         socket.set_nonblocking(true)?;

@@ -148,6 +148,36 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Like [`listen`](Self::listen), on a listener that the program has opened or inherited, as with socket activation. The node also
+    /// serves the connections that wait there already. It makes the socket non-blocking, and closes it when it stops; a duplicate of
+    /// the socket goes on queueing connections for the next node.
+    ///
+    /// The listener's address needs a [`token`](Self::token) as with `listen`, and a [member](Self::join) binds the same port for UDP
+    /// itself. While another program holds the data directory, a [shared](Self::shared) node passes connections on to it from the start.
+    /// With a [bucket](Self::bucket), they wait until this node has the directory.
+    ///
+    /// [`start`](Self::start) fails with [`ErrorKind::Config`] together with `listen`, [`listen_if_free`](Self::listen_if_free),
+    /// [`guest`](Self::guest) or [`in_memory`](Self::in_memory), and on Linux for a socket that is not listening.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// use netchan::Node;
+    ///
+    /// let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    /// let address = listener.local_addr()?;
+    ///
+    /// let node = Node::builder().data_dir(directory.path()).listen_on(listener).start().await?;
+    /// assert_eq!(node.local_addr(), Some(address));
+    /// # Ok(()) }
+    /// ```
+    #[allow(clippy::disallowed_types, reason = "the adapter does all IO on this socket")]
+    pub fn listen_on(mut self, listener: std::net::TcpListener) -> NodeBuilder<Rt> {
+        self.settings.listener = Some(listener);
+        self
+    }
+
     /// The secret that both sides of a connection must know, 1 to 1024 bytes. It is never sent over the
     /// network.
     pub fn token(mut self, token: impl AsRef<[u8]>) -> NodeBuilder<Rt> {

@@ -6,6 +6,7 @@
 
 mod bucket;
 mod directory;
+mod given_listener;
 mod listening;
 mod memory;
 mod repeat;
@@ -25,6 +26,7 @@ use netchan_proto::{Compression, Instant, Pattern, Side};
 use netchan_store::bucket::BucketOptions;
 use netchan_store::{Standby, Store, StoreOptions};
 
+use self::given_listener::GivenListener;
 pub(super) use self::repeat::repeat;
 use self::shutdown::{Shutdown, Stage};
 use crate::core::budget::Rejected;
@@ -66,6 +68,9 @@ pub(crate) struct Settings {
     pub(crate) standby: bool,
     pub(crate) listen: Option<String>,
     pub(crate) must_listen: bool,
+    /// The start takes it out, and sets `listen` to its address.
+    #[allow(clippy::disallowed_types, reason = "the adapter does all IO on this socket")]
+    pub(crate) listener: Option<std::net::TcpListener>,
     pub(crate) insecure: bool,
     pub(crate) store: StoreOptions,
     pub(crate) max_cursors: Option<usize>,
@@ -157,6 +162,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     socket_task: Tasks<Rt::TaskHandle>,
     bucket: bucket::Progress,
     local_addr: OnceLock<SocketAddr>,
+    given_listener: GivenListener<Rt>,
     spare_port: Arc<SparePort>,
     port_asked_at: Mutex<Option<Instant>>,
     /// For datagrams, on the same port.
@@ -190,6 +196,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                         and connect to the address of the node that holds it";
             return Err(Error::new(ErrorKind::Config, what));
         }
+        let listener = settings.take_listener()?;
         if settings.listen.is_some() && settings.data_dir.is_none() && !settings.joining.is_member {
             let what = "a node without a data directory cannot listen, unless it joins a cluster";
             return Err(Error::new(ErrorKind::Config, what));
@@ -222,6 +229,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             socket_task: Tasks::default(),
             bucket: bucket::Progress::default(),
             local_addr: OnceLock::new(),
+            given_listener: GivenListener::none(),
             spare_port,
             port_asked_at: Mutex::default(),
             datagrams: OnceLock::new(),
@@ -238,6 +246,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             turned_away: Arc::default(),
             shutdown: Shutdown::default(),
         });
+        let has_listener = listener.is_some();
+        if let Some((listener, address)) = listener {
+            runtime.adopt_listener(listener, address)?;
+        }
         if runtime.settings.data_dir.is_some() && !runtime.settings.guest {
             runtime.open_directory().await?;
             runtime.wait_for_role().await?;
@@ -245,6 +257,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if runtime.settings.data_dir.is_none() && runtime.settings.listen.is_some() {
             let runtime = Arc::clone(&runtime);
             Rt::spawn_blocking(move || runtime.listen_without_directory()).await??;
+        } else if has_listener && runtime.settings.role().may_relay() {
+            // Its port is open already, so peers would wait in vain until the program calls `hold`.
+            runtime.listens_beside_the_holder().await?;
         }
         let joins_later = runtime.settings.joining.as_holder && runtime.node().store().is_none();
         if runtime.node().cluster().is_none() && !joins_later {

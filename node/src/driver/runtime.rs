@@ -262,6 +262,16 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     /// Errors of the operating system.
     fn listen(addresses: &[SocketAddr]) -> io::Result<(Self::Listener, SocketAddr)>;
 
+    /// Converts a listener that the program has opened, for [`NodeBuilder::listen_on`](crate::NodeBuilder::listen_on). It may be
+    /// blocking or not. This must not block.
+    ///
+    /// # Errors
+    /// Errors of the operating system. By default [`Unsupported`](io::ErrorKind::Unsupported), so that such a node does not start.
+    #[allow(clippy::disallowed_types, reason = "the adapter does all IO on this socket")]
+    fn listener_from_std(_listener: std::net::TcpListener) -> io::Result<Self::Listener> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "this runtime does not implement listener_from_std()"))
+    }
+
     /// Listens on the Unix socket of a data directory; see [`listen_at`](crate::core::location::listen_at).
     /// `None` on systems without Unix sockets. May block.
     ///

@@ -23,3 +23,13 @@ pub const MAX_SOCKET_PATH: usize = 100;
 pub fn fits_a_socket(path: &Path) -> bool {
     path.as_os_str().len() <= MAX_SOCKET_PATH
 }
+
+/// Returns false if the socket is known not to listen. Not every system tells that.
+#[allow(clippy::disallowed_types, reason = "the adapter does all IO on this socket")]
+pub(crate) fn may_accept(listener: &std::net::TcpListener) -> bool {
+    #[cfg(target_os = "linux")]
+    if let Ok(is_listening) = socket2::SockRef::from(listener).is_listener() {
+        return is_listening;
+    }
+    listener.local_addr().is_ok_and(|address| address.port() != 0)
+}

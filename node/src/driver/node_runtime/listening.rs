@@ -101,7 +101,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         has_agreed
     }
 
-    async fn listens_beside_the_holder(self: &Arc<Self>) -> Result<bool, Error> {
+    pub(super) async fn listens_beside_the_holder(self: &Arc<Self>) -> Result<bool, Error> {
         let runtime = Arc::clone(self);
         Rt::spawn_blocking(move || runtime.listen_beside_the_holder()).await?
     }
@@ -196,19 +196,22 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }));
     }
 
-    /// Listens on `HOST:PORT`, if the settings allow it. The inner error is that of the system. Blocks.
-    fn bind(&self, address: &str) -> Result<io::Result<Rt::Listener>, Error> {
+    /// Checks that the tokens and settings allow listening on these addresses.
+    pub(super) fn check_addresses(&self, addresses: &[SocketAddr]) -> Result<(), Error> {
         let (tokens, _) = self.tokens.get();
         let knows_peers = self.knows_its_peers(&tokens);
+        addresses.iter().try_for_each(|&address| may_listen(address, knows_peers, self.settings.insecure))?;
+        if addresses.iter().any(|address| is_reachable(*address)) { tokens.refuse_weak(None) } else { Ok(()) }
+    }
+
+    /// Listens on `HOST:PORT`, if the settings allow it. The inner error is that of the system. Blocks.
+    fn bind(&self, address: &str) -> Result<io::Result<Rt::Listener>, Error> {
         self.tls.accepting()?;
         let addresses: Vec<SocketAddr> = match address.to_socket_addrs() {
             Ok(addresses) => addresses.collect(),
             Err(error) => return Ok(Err(error)),
         };
-        addresses.iter().try_for_each(|&address| may_listen(address, knows_peers, self.settings.insecure))?;
-        if addresses.iter().any(|address| is_reachable(*address)) {
-            tokens.refuse_weak(None)?;
-        }
+        self.check_addresses(&addresses)?;
         // These systems would let it take the local clients of a node that listens on all addresses.
         if cfg!(not(target_os = "linux"))
             && !self.settings.must_listen
@@ -216,10 +219,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         {
             return Ok(Err(io::ErrorKind::AddrInUse.into()));
         }
-        let listening = if self.settings.joining.is_member {
-            listen_for_both::<Rt>(&addresses)
-        } else {
-            Rt::listen(&addresses).map(|(listener, address)| (listener, address, None))
+        let is_member = self.settings.joining.is_member;
+        let listening = match self.given_listener.take() {
+            // If another program has the port for datagrams, joining waits for it as with any other port.
+            Some((listener, address)) => Ok((
+                listener,
+                address,
+                is_member.then(|| Rt::datagrams(address).ok().map(Arc::new)).flatten(),
+            )),
+            None if is_member => listen_for_both::<Rt>(&addresses),
+            None => Rt::listen(&addresses).map(|(listener, address)| (listener, address, None)),
         };
         let (listener, local_addr, datagrams) = match listening {
             Ok(listening) => listening,
@@ -228,7 +237,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if let Some(datagrams) = datagrams {
             let _ = self.datagrams.set(datagrams);
         }
-        tracing::info!(address = %local_addr, has_token = !tokens.is_empty(), "listening");
+        tracing::info!(address = %local_addr, has_token = !self.tokens.get().0.is_empty(), "listening");
         let _ = self.local_addr.set(local_addr);
         Ok(Ok(listener))
     }

@@ -43,6 +43,7 @@ fn refuse_contradictions(settings: &Settings) -> Result<(), Error> {
         ("standby", settings.standby),
         ("bucket", settings.bucket.is_some()),
         ("listen", settings.must_listen),
+        ("listen_on", settings.listener.is_some()),
         ("listen_if_free", settings.listen.is_some()),
         ("lan", joining.lan && joining.is_member),
         ("find_through_lan", joining.lan),

@@ -227,6 +227,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Rt::spawn_blocking(move || drop(lock(&turn))).await?;
         self.stop_serving(until, deadline);
         self.forget_seeds();
+        // A node that never accepted on it would leave peers waiting until its last handle is dropped.
+        drop(self.given_listener.take());
         self.socket_task.end(until, self.runtime.timer()).await;
         let connections = self.tasks.end(until, self.runtime.timer()).await
             + workers.end(until, self.runtime.timer()).await
