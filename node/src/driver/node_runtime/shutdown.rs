@@ -223,10 +223,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         lock(&self.shutdown.state).stage = Stage::Closing;
         self.stop_serving(until, deadline);
         // Waits for a thread that is just taking over the data directory, whose node must be shut down too.
-        let finding = Arc::clone(&self.finding);
-        Rt::spawn_blocking(move || drop(lock(&finding))).await?;
+        let turn = Arc::clone(&self.directory.turn);
+        Rt::spawn_blocking(move || drop(lock(&turn))).await?;
         self.stop_serving(until, deadline);
         self.forget_seeds();
+        // A node that never accepted on it would leave peers waiting until its last handle is dropped.
+        drop(self.given_listener.take());
         self.socket_task.end(until, self.runtime.timer()).await;
         let connections = self.tasks.end(until, self.runtime.timer()).await
             + workers.end(until, self.runtime.timer()).await
