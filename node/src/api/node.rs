@@ -498,7 +498,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Lists the nodes of a cluster, ordered by id, with those that failed or left lately. `""` means the cluster of this node or
     /// of this machine's, or else of those that it [finds channels through](crate::NodeBuilder::find_through); `HOST:PORT` asks
     /// another node. With `NAME` or `HOST:PORT/NAME`, only members that have this channel. The node asks them, so a first call may
-    /// find none; once one is found, the call waits up to 300 ms, or four round trips, for the answers of the others.
+    /// find none; once one is found, the call waits up to 300 ms for the answers of the others, and longer if the node that it asks is far away.
     ///
     /// # Errors
     /// [`ErrorKind::Unsupported`] if the node has joined no cluster, or is older than clusters.

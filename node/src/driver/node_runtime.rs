@@ -29,6 +29,7 @@ use netchan_store::{Standby, Store, StoreOptions};
 use self::given_listener::GivenListener;
 pub(super) use self::repeat::repeat;
 use self::shutdown::{Shutdown, Stage};
+use crate::client::locate;
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
 use crate::core::defaults::Defaults;
@@ -172,11 +173,9 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Nodes of the local network.
     neighbours: Mutex<Vec<SocketAddr>>,
     pub(super) look_ups: Arc<LookUps<Rt::TaskHandle>>,
-    pub(super) searches: Mutex<crate::client::locate::Shared>,
+    pub(super) searches: Mutex<locate::Shared>,
     pub(super) pools: Pools,
     looks_around: AtomicBool,
-    /// A warning that no member can be reached was given.
-    has_warned: AtomicBool,
     peers: PeerWatch,
     pub(super) spare_buffers: SpareBuffers,
     tls: Tls,
@@ -238,7 +237,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             searches: Mutex::default(),
             pools: Pools::default(),
             looks_around: AtomicBool::new(false),
-            has_warned: AtomicBool::new(false),
             peers: PeerWatch::default(),
             spare_buffers: SpareBuffers::default(),
             tls,
@@ -456,7 +454,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Whether to warn that no member can be reached: true once.
     pub(super) fn warns_about_members(&self) -> bool {
-        !self.has_warned.swap(true, Ordering::Relaxed)
+        lock(&self.searches).warns()
     }
 
     /// Runs a task that is cancelled when the node shuts down.

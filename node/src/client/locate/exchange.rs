@@ -31,8 +31,6 @@ use crate::target::Remote;
 pub(crate) const DIAL_TIME: Duration = Duration::from_secs(4);
 /// The round trips after which silence counts as an answer. That leaves time for a datagram that has to be sent again.
 const SILENT_TRIPS: u32 = 4;
-/// The round trips of a request on a new connection: TCP, TLS, the handshake and the request itself.
-const REQUEST_TRIPS: u32 = 4;
 /// How long the files count as current. They are read once for a look, and again after a pause.
 const FILES_LIFETIME: Duration = Duration::from_millis(100);
 
@@ -100,7 +98,14 @@ pub(crate) struct Shared {
     /// Cloned by each client that looks for other holders of its name.
     pub(super) watchers: Arc<()>,
     /// The warning that the cluster cannot be asked was given.
-    pub(super) has_warned: bool,
+    has_warned: bool,
+}
+
+impl Shared {
+    /// Returns true once: a node warns only once that no member can be reached.
+    pub(crate) fn warns(&mut self) -> bool {
+        !std::mem::replace(&mut self.has_warned, true)
+    }
 }
 
 /// A search that needs nothing but its own state.
@@ -131,8 +136,10 @@ struct Open {
     asked_at: Instant,
     is_remote: bool,
     heard_at: Option<Instant>,
-    /// Each step of a handshake takes a round trip, so this measures one before the response has come.
+    /// Each step of a handshake takes a round trip, so this allows for one before the response has come.
     longest_gap: Duration,
+    /// This measures the round trip. A stall of the resolver or of a program lengthens only one step, and distance lengthens all.
+    second_gap: Duration,
     response: Option<Result<Response, Error>>,
     /// The present step has looked at it.
     is_needed: bool,
@@ -170,15 +177,18 @@ impl Exchange {
     pub(crate) fn on_heard(&mut self, ticket: u64, now: Instant) {
         if let Some(open) = self.open.get_mut(&ticket) {
             let before = open.heard_at.replace(now).unwrap_or(open.asked_at);
-            open.longest_gap = open.longest_gap.max(now.since(before));
+            let gap = now.since(before);
+            open.second_gap = open.second_gap.max(gap.min(open.longest_gap));
+            open.longest_gap = open.longest_gap.max(gap);
         }
     }
 
     pub(crate) fn on_response(&mut self, ticket: u64, response: Result<Response, Error>, now: Instant) {
+        self.on_heard(ticket, now);
         let Some(open) = self.open.get_mut(&ticket) else { return };
         // The time of a failure may be a timeout, which says nothing about the distance.
         if open.is_remote && matches!(response, Ok(Response::Replies(Some(_), _) | Response::Members(..))) {
-            self.round_trip = self.round_trip.max(Some(now.since(open.asked_at) / REQUEST_TRIPS));
+            self.round_trip = self.round_trip.max(Some(open.second_gap));
         }
         open.response = Some(response);
     }
@@ -302,8 +312,19 @@ impl Call {
             self.question,
             Question::Request(Peer::Member(_) | Peer::Named(_), _) | Question::Members(Some(_), _)
         );
-        let (heard_at, longest_gap) = (None, Duration::ZERO);
-        (ticket, Open { asked_at: cx.now, is_remote, heard_at, longest_gap, response: None, is_needed: true })
+        let (heard_at, longest_gap, second_gap) = (None, Duration::ZERO, Duration::ZERO);
+        (
+            ticket,
+            Open {
+                asked_at: cx.now,
+                is_remote,
+                heard_at,
+                longest_gap,
+                second_gap,
+                response: None,
+                is_needed: true,
+            },
+        )
     }
 }
 

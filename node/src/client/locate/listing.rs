@@ -28,6 +28,9 @@ const REPLY_TIME: Duration = Duration::from_secs(1);
 /// are the only hope then.
 const FIRST_REPLY_TIME: Duration = Duration::from_secs(5);
 
+/// Silent seeds are left alone for this many times as long as they were waited for. Otherwise each look of a search would wait again.
+const SILENT_FACTOR: u32 = 4;
+
 pub(super) type List = Result<Vec<MemberInfo>, Error>;
 
 /// The cluster of the nodes that the settings name, as far as it is known.
@@ -36,6 +39,8 @@ pub(super) enum Named {
     /// None has replied.
     #[default]
     Unknown,
+    /// None has replied, and they are not asked again before this time.
+    Silent(Instant),
     /// One that has replied.
     Node(NodeId),
     /// They are of the cluster of this machine's node, which may forget them later. That is not checked again.
@@ -56,8 +61,8 @@ enum State {
     Start,
     Given(ListCall),
     Own(ListCall),
-    /// The seeds are asked who they are.
-    FindingNamed(Canvass),
+    /// The seeds are asked who they are, since this time.
+    FindingNamed(Canvass, Instant),
     /// This machine's node is asked whether it knows that seed.
     Comparing {
         named: NodeId,
@@ -93,9 +98,11 @@ impl Listing {
             Named::Node(named) => {
                 State::Comparing { named, has_just_replied: false, all: ListCall::new(None, None) }
             }
-            Named::Unknown => {
-                State::FindingNamed(Canvass::new(&cx.facts.seeds, Ok(Vec::new()), None).limited(REPLY_TIME))
-            }
+            Named::Silent(until) if cx.now < until => State::Weighing,
+            Named::Unknown | Named::Silent(_) => State::FindingNamed(
+                Canvass::new(&cx.facts.seeds, Ok(Vec::new()), None).limited(REPLY_TIME),
+                cx.now,
+            ),
         }
     }
 
@@ -127,7 +134,7 @@ impl Task for Listing {
                     self.own = ready!(call.poll(cx));
                     self.after_own_reply(cx)
                 }
-                State::FindingNamed(seeds) => {
+                State::FindingNamed(seeds, began) => {
                     let listed = ready!(seeds.poll(cx)).unwrap_or_default();
                     match listed.iter().find(|member| member.state == MemberState::Replies) {
                         Some(&MemberInfo { node: named, .. }) => {
@@ -135,7 +142,11 @@ impl Task for Listing {
                             State::Comparing { named, has_just_replied: true, all: ListCall::new(None, None) }
                         }
                         // Silent seeds count as the own cluster's, since all its programs may have the same settings.
-                        None => State::Weighing,
+                        None => {
+                            cx.shared.named =
+                                Named::Silent(cx.now.plus(cx.now.since(*began) * SILENT_FACTOR));
+                            State::Weighing
+                        }
                     }
                 }
                 State::Comparing { named, has_just_replied, all } => {

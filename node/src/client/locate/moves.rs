@@ -26,7 +26,7 @@ use crate::error::{Error, ErrorKind};
 /// The silence after which a look at the other members goes on without one of them. A frozen one would take the time of a handshake,
 /// during which a member that takes over is not asked.
 const LOOK_TIME: Duration = Duration::from_secs(4);
-/// The same for this machine's node. A request to one that was killed would be repeated for longer.
+/// The same for the questions of a guest, which go to this machine's node first. A request to one that was killed would be repeated for longer.
 const OWN_NODE_TIME: Duration = Duration::from_secs(1);
 /// The most nodes that are asked in place of this machine's. They all know the same, so more would only cost connections.
 const MAX_INFORMANTS: usize = 4;

@@ -5,7 +5,7 @@
 //!      v                                             ^          ^
 //!   Looking --nobody, or an error--------------------+          |
 //!    |  |  \--there is no cluster to ask------------------------+
-//!    |  \--nobody, and the time is over--> Listing --> Measuring --all have said no--> missing
+//!    |  \--nobody, and the time is over--> Listing --> Measuring --> holders, or missing if all have said no
 //!    |                                                     \--otherwise--> Looking
 //!    \--holders--> Confirming --> the holders, or none if this machine has the channel by now
 //! ```
@@ -16,6 +16,7 @@ use std::time::Duration;
 use netchan_proto::wire::{MemberInfo, MemberState};
 use netchan_proto::{ChannelName, Instant};
 
+use super::choice::Holding;
 use super::exchange::Call;
 use super::holders::measure;
 use super::inquiry::{Interview, Survey};
@@ -61,7 +62,7 @@ enum State {
     Looking { began: Instant, holders: Box<Holders> },
     Confirming { found: Vec<MemberInfo>, here: Call },
     Listing(Listing),
-    Measuring { members: usize, survey: Survey<Interview> },
+    Measuring { members: Vec<MemberInfo>, survey: Survey<Interview> },
     Idle(Instant),
     Pausing(Instant),
     CheckingHere(Call),
@@ -97,7 +98,7 @@ impl Search {
             // A refusal, as of the token, would come again. In a local network it may be that of a stranger.
             false if is_bounded && !error.is_retryable() && !has_lan => return State::Done(Err(error)),
             false => {
-                if !std::mem::replace(&mut cx.shared.has_warned, true) {
+                if cx.shared.warns() {
                     tracing::warn!(channel = %self.name, %error, "the cluster cannot be asked for the channel; trying again");
                 }
                 self.pause = IDLE_PAUSE;
@@ -145,21 +146,28 @@ impl Task for Search {
                     let is_here = ready!(here.poll_yes(cx));
                     State::Done(Ok(if is_here { Vec::new() } else { std::mem::take(found) }))
                 }
-                State::Listing(listing) => {
-                    let mut members = reachable(ready!(listing.poll(cx)).unwrap_or_default());
-                    // The node that replies has spoken for itself, and one without a data directory may not even listen.
-                    members
-                        .retain(|member| member.state == MemberState::Alive && !member.node.is_temporary());
-                    State::Measuring { members: members.len(), survey: measure(&members, &self.name) }
-                }
+                State::Listing(listing) => match ready!(listing.poll(cx)).map(reachable) {
+                    Ok(mut members) => {
+                        // The node that replies has spoken for itself, and one without a data directory may not even listen.
+                        members.retain(|member| {
+                            member.state == MemberState::Alive && !member.node.is_temporary()
+                        });
+                        State::Measuring { survey: measure(&members, &self.name), members }
+                    }
+                    // Without the list, nothing shows that the channel is missing.
+                    Err(error) => self.after_look(Err(error), cx.now, cx),
+                },
                 State::Measuring { members, survey } => {
                     let answers = ready!(cx.limited(ANSWER_TIME, |cx| survey.poll(cx)));
-                    let denials =
-                        answers.iter().flat_map(|it| &it.holding).filter(|it| it.is_missing).count();
+                    let said = |member: &MemberInfo, what: fn(&Holding) -> bool| {
+                        answers.iter().flat_map(|it| &it.holding).any(|it| it.node == member.node && what(it))
+                    };
+                    let have_all_denied = members.iter().all(|member| said(member, |it| it.is_missing));
+                    members.retain(|member| said(member, |it| it.log.is_some()));
                     self.has_measured = true;
-                    // If each member has said no, there is no silence left to wait for.
-                    match denials == *members {
-                        true => State::Done(Ok(Vec::new())),
+                    // A direct answer counts although its datagram has not come. If each has said no, no silence is left to wait for.
+                    match have_all_denied || !members.is_empty() {
+                        true => State::Done(Ok(std::mem::take(members))),
                         false => look(&self.name, self.asked_at, cx.now),
                     }
                 }

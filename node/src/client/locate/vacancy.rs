@@ -202,6 +202,7 @@ impl Task for RoleInquiry {
                 }
             }
         }
+        // A member that falls silent now counts as one that serves no channels, since it may have this one.
         let holding = ready!(self.inquiry.poll(cx)).ok();
         Poll::Ready(Some(Role { bucket: self.bucket.take(), holding }))
     }

@@ -41,8 +41,7 @@ impl<Rt: Runtime> Roster<Rt> {
         resumes: bool,
     ) -> Result<Roster<Rt>, Error> {
         let joining = &runtime.settings.joining;
-        let has_cluster = remote.is_some() || joining.is_member || joining.lan || !joining.seeds.is_empty();
-        if !has_cluster && !runtime.has_storage() {
+        if remote.is_none() && !runtime.facts().has_cluster() && !runtime.has_storage() {
             let text = "this node has no data directory, and knows no cluster: see NodeBuilder::find_through";
             return Err(Error::new(ErrorKind::Config, text));
         }

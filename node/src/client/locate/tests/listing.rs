@@ -90,7 +90,16 @@ fn seeds_of_another_cluster_come_before_this_machines_node_also_if_they_are_far_
 fn a_silent_seed_counts_as_one_of_the_own_cluster() {
     let mut world = guest_with_seed();
     world.nodes[2].mood = Mood::Frozen;
-    assert_eq!((replier(&mut world), world.now / 1000, world.shared.named), (Ok(0), 1, Named::Unknown));
+    assert_eq!((replier(&mut world), world.now / 1000), (Ok(0), 1));
+}
+
+#[test]
+fn seeds_that_are_off_are_not_waited_for_in_each_look_and_are_asked_again_later() {
+    let mut world = guest_with_seed();
+    world.nodes[2].mood = Mood::Off;
+    assert_eq!(([replier(&mut world), replier(&mut world)], world.now / 1000), ([Ok(0), Ok(0)], 4));
+    (world.nodes[2].mood, world.nodes[2].cluster, world.now) = (Mood::Serves, Some(2), 21_000);
+    assert_eq!(replier(&mut world), Ok(2));
 }
 
 #[test]

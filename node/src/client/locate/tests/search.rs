@@ -52,6 +52,28 @@ fn distant_holders_that_answer_one_after_another_are_all_found() {
 }
 
 #[test]
+fn a_holder_that_answers_a_direct_question_is_taken_although_it_is_not_listed() {
+    let mut world = World::member(3).holding(&[2]);
+    world.nodes[2].is_listed_holder = Some(false);
+    assert_eq!(world.connect(&mut locator(|_| {})), Ok(2));
+}
+
+#[test]
+fn a_channel_is_not_missing_because_the_last_list_has_failed() {
+    let mut world = World::outsider(2).far(2000);
+    world.after(10_000, |world| world.nodes[1].mood = Mood::Down);
+    assert_fails(world.connect(&mut locator(|_| {})), true, "no connection");
+}
+
+#[test]
+fn one_stall_is_not_taken_for_distance() {
+    let (mut world, mut holders) = (World::outsider(2).holding(&[1]), Holders::new(None, &name(), None));
+    world.stall = 5000;
+    assert_eq!(world.run(|cx| holders.poll(cx)).unwrap().len(), 1);
+    assert_eq!(world.now / 1000, 5);
+}
+
+#[test]
 fn near_members_delay_the_verdict_little_whatever_their_state() {
     for (mood, limit) in [(Mood::Serves, 600), (Mood::Down, 600), (Mood::Frozen, 900), (Mood::Off, 4600)] {
         let mut world = World::member(2);
@@ -110,7 +132,7 @@ fn a_search_without_a_bound_outlasts_a_cluster_that_is_down() {
     world.nodes[1].mood = Mood::Down;
     world.after(60_000, |world| world.nodes[1].mood = Mood::Serves);
     assert_eq!(search_on(&mut world), Some(vec![2]));
-    assert!(world.shared.has_warned && world.asked.len() < 80, "{}", world.asked.len());
+    assert!(!world.shared.warns() && world.asked.len() < 80, "{}", world.asked.len());
 }
 
 #[test]

@@ -77,6 +77,8 @@ type Change = Box<dyn FnOnce(&mut World)>;
 pub(super) struct World {
     pub(super) now: u64,
     pub(super) round_trip: u64,
+    /// The next question begins late by this time, as after a slow look-up of a name.
+    pub(super) stall: u64,
     pub(super) facts: Facts,
     pub(super) files: Files,
     pub(super) shared: Shared,
@@ -106,6 +108,7 @@ impl World {
         World {
             now: 0,
             round_trip: 1,
+            stall: 0,
             facts: Facts {
                 has_storage,
                 has_data_dir,
@@ -206,8 +209,9 @@ impl World {
                     Mood::Off => (0, HANDSHAKE_TIME),
                     _ => (3, 4 * trip),
                 };
-                coming.extend((1..=signs).map(|step| ((self.now + step * trip, ticket), None)));
-                coming.insert((self.now + time, ticket), Some(response));
+                let began = self.now + std::mem::take(&mut self.stall);
+                coming.extend((1..=signs).map(|step| ((began + step * trip, ticket), None)));
+                coming.insert((began + time, ticket), Some(response));
                 self.asked.push(question);
             }
             let wake_at = exchange.wake_at().map(|at| at.0.div_ceil(MILLISECOND));
