@@ -5,16 +5,17 @@
 
 use std::collections::VecDeque;
 use std::task::Waker;
+use std::time::Duration;
 
 use netchan_proto::conn::{Connection, ConnectionError, Event, Full};
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_MEMBERS};
 use netchan_proto::wire::{Cursors, Deletions, List, ListMembers, Readers, Reply, Request, Roles, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogInfo, Side};
 
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 use crate::target::Names;
 
 /// Receivers and publishers that are fetched from one node; the reply says whether there are more.
@@ -77,17 +78,9 @@ impl PendingRequest {
         self.outcome.take()
     }
 
-    /// Connects again if the request was not sent and there is time left.
-    fn retry(&mut self, error: &Error, now: Instant) -> bool {
-        let may_retry = !self.is_over && self.stream.is_none() && now < self.retry_until;
-        may_retry && self.reconnect.lost(error.clone(), now).is_some()
-    }
-
-    fn on_lost(&mut self, error: Error, is_final: bool, now: Instant) {
-        self.stream.take_if(|_| error.is_retryable() && only_reads(&self.request));
-        if is_final || !self.retry(&error, now) {
-            self.finish(Err(error));
-        }
+    /// Returns true if the request was not sent, and there is time left to connect again.
+    fn may_retry(&self, now: Instant) -> bool {
+        !self.is_over && self.stream.is_none() && now < self.retry_until
     }
 
     fn finish(&mut self, outcome: Result<Vec<Reply>, Error>) {
@@ -118,7 +111,17 @@ impl PendingRequest {
         }
     }
 
-    fn on_event(&mut self, event: Event, now: Instant) {
+    fn about(&self) -> String {
+        about(&self.request, &self.node)
+    }
+}
+
+impl Client for PendingRequest {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
+    }
+
+    fn on_frame(&mut self, event: Event, now: Instant) {
         match event {
             Event::Ready(_) => self.send(),
             Event::Reply(_, reply) => {
@@ -138,7 +141,9 @@ impl PendingRequest {
                 if error.code == ErrorCode::GOING_AWAY {
                     self.stream = None;
                 }
-                if !self.retry(&told, now) {
+                if self.may_retry(now) {
+                    self.reconnect.on_lost(now);
+                } else {
                     self.finish(Err(told));
                 }
             }
@@ -146,22 +151,28 @@ impl PendingRequest {
         }
     }
 
-    fn about(&self) -> String {
-        about(&self.request, &self.node)
-    }
-
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let told = match error {
-            ConnectionError::Theirs { code: ErrorCode::UNKNOWN_CRITICAL, text } if self.stream.is_some() => {
-                Error::new(ErrorKind::Unsupported, format!("the node is too old for this request ({text})"))
-                    .of(self.about())
-            }
-            error => connection_error(error, self.about()),
-        };
+    fn on_interrupted(&mut self, loss: &Loss, now: Instant) {
+        // Another token needs another connection, even if the request may not wait otherwise.
         if self.reconnect.tries_other_token() && !std::mem::replace(&mut self.has_renewed, true) {
             self.retry_until = self.retry_until.max(now.plus(HANDSHAKE_TIMEOUT));
         }
-        self.on_lost(told, is_final(error), now);
+        let error = loss.to_error(self.about());
+        self.stream.take_if(|_| error.is_retryable() && only_reads(&self.request));
+        if !self.may_retry(now) {
+            self.finish(Err(error));
+        }
+    }
+
+    fn on_retry(&mut self, _: &Loss, _: Duration, _: Instant) {}
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.finish(Err(loss.to_error(self.about())));
+    }
+
+    fn peer_too_old(&mut self, error: &ConnectionError) -> Option<Error> {
+        let ConnectionError::Theirs { code: ErrorCode::UNKNOWN_CRITICAL, text } = error else { return None };
+        let text = format!("the node is too old for this request ({text})");
+        self.stream.map(|_| Error::new(ErrorKind::Unsupported, text).of(self.about()))
     }
 }
 
@@ -249,12 +260,7 @@ impl Machine for PendingRequest {
 
     fn work(&mut self, now: Instant, _: &Waker) {
         // An honest peer answers in few frames, and the connection limits how many others it may send.
-        while let Some(event) = self.reconnect.poll_frame(now) {
-            match event {
-                Ok(event) => self.on_event(event, now),
-                Err(error) => self.on_failure(&error, now),
-            }
-        }
+        while self.take_frame(now) {}
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -262,13 +268,11 @@ impl Machine for PendingRequest {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        if let Passed::Silent(error) = self.reconnect.check_deadline(now) {
-            self.on_failure(&error, now);
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        self.on_lost(why.to_error(self.about()), why.is_final(), now);
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {

@@ -12,23 +12,24 @@ pub mod worker;
 
 use std::fmt;
 use std::task::Waker;
+use std::time::Duration;
 
-use netchan_proto::conn::{Connection, ConnectionError, Event as Frame, Full};
+use netchan_proto::conn::{Connection, Event as Frame, Full};
 use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::wire::{End, Opened, Roles, StreamId};
-use netchan_proto::{ChannelName, ErrorCode, Instant, Side};
+use netchan_proto::{ChannelName, Instant, Side};
 
 use self::backlog::Backlog;
 use self::stream::{JobStream, StreamEnd};
 use self::worker::WorkerRole;
 use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::receiver::Wanted;
-use crate::client::reconnect::{GiveUp, Passed, Reconnect};
+use crate::client::reconnect::{Client, GiveUp, Loss, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events, Source};
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// Frames that one call of `work` handles.
 const WORK_BUDGET: usize = 1024;
@@ -135,14 +136,43 @@ impl<R: Role> JobClient<R> {
         self.events.clone()
     }
 
-    /// Handles one frame of the connection. `false`: there is none.
-    fn take_frame(&mut self, now: Instant) -> bool {
-        match self.reconnect.poll_frame(now) {
-            Some(Ok(frame)) => self.on_frame(frame, now),
-            Some(Err(error)) => self.on_failure(&error, now),
-            None => return false,
+    fn on_opened(&mut self, opened: &Opened, now: Instant) -> Result<(), Error> {
+        let peer = self.reconnect.connection().and_then(|connection| connection.peer());
+        if let (Some(chosen), Some(peer)) = (&self.chosen, peer) {
+            chosen.set(ServedLog { node: peer.node, log: opened.log }, &self.stream.name)?;
         }
-        true
+        self.stream.on_opened(opened, now)?;
+        self.events.push(match std::mem::replace(&mut self.was_opened, true) {
+            true => Event::Resumed { at: opened.start.0 },
+            false => Event::Opened { log: opened.log, durability: opened.durability },
+        });
+        self.reconnect.mark_useful(now);
+        Ok(())
+    }
+
+    fn finish(&mut self, why: Option<Error>) {
+        self.is_over = true;
+        self.stream.forget();
+        self.stream.role.finish(why.map(Error::for_good));
+        self.reconnect.finish();
+        if !self.shares_events {
+            self.events.finish();
+        }
+    }
+}
+
+impl JobClient<WorkerRole> {
+    /// Reports to these events, and does not end them. Unless it `follows`, it ends after the jobs that the channel has at the start.
+    pub(crate) fn of_program(mut self, events: Events, follows: bool) -> JobClient<WorkerRole> {
+        (self.events, self.shares_events) = (events, true);
+        self.stream.backlog = (!follows).then(|| Backlog::new(&self.stream.role, 0));
+        self
+    }
+}
+
+impl<R: Role> Client for JobClient<R> {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
@@ -171,57 +201,21 @@ impl<R: Role> JobClient<R> {
                 Err(StreamEnd::Done) => self.finish(None),
                 Err(StreamEnd::Retryable(why)) => self.reconnect.restart(why, now),
                 Err(StreamEnd::Final(why)) => self.finish(Some(why)),
-                Err(StreamEnd::Protocol(wrong)) => {
-                    let Some(connection) = self.reconnect.connection() else { return };
-                    let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
-                    self.on_failure(&error, now);
-                }
+                Err(StreamEnd::Protocol(wrong)) => self.peer_broke_protocol(&wrong, now),
             },
         }
     }
 
-    fn on_opened(&mut self, opened: &Opened, now: Instant) -> Result<(), Error> {
-        let peer = self.reconnect.connection().and_then(|connection| connection.peer());
-        if let (Some(chosen), Some(peer)) = (&self.chosen, peer) {
-            chosen.set(ServedLog { node: peer.node, log: opened.log }, &self.stream.name)?;
-        }
-        self.stream.on_opened(opened, now)?;
-        self.events.push(match std::mem::replace(&mut self.was_opened, true) {
-            true => Event::Resumed { at: opened.start.0 },
-            false => Event::Opened { log: opened.log, durability: opened.durability },
-        });
-        self.reconnect.mark_useful(now);
-        Ok(())
+    fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
+        self.stream.lost(&loss.to_error(&self.stream.name), true);
     }
 
-    /// The connection failed.
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let why = connection_error(error, &self.stream.name);
-        if is_final(error) {
-            self.finish(Some(why));
-        } else {
-            self.stream.lost(&why, true);
-            self.reconnect.fail(why, now);
-        }
+    fn on_retry(&mut self, loss: &Loss, retry_in: Duration, _: Instant) {
+        self.events.push(Event::Lost { why: loss.to_error(&self.stream.name), retry_in });
     }
 
-    fn finish(&mut self, why: Option<Error>) {
-        self.is_over = true;
-        self.stream.forget();
-        self.stream.role.finish(why.map(Error::for_good));
-        self.reconnect.finish();
-        if !self.shares_events {
-            self.events.finish();
-        }
-    }
-}
-
-impl JobClient<WorkerRole> {
-    /// Reports to these events, and does not end them. Unless it `follows`, it ends after the jobs that the channel has at the start.
-    pub(crate) fn of_program(mut self, events: Events, follows: bool) -> JobClient<WorkerRole> {
-        (self.events, self.shares_events) = (events, true);
-        self.stream.backlog = (!follows).then(|| Backlog::new(&self.stream.role, 0));
-        self
+    fn on_end(&mut self, loss: &Loss) {
+        self.finish(Some(loss.to_error(&self.stream.name)));
     }
 }
 
@@ -232,13 +226,7 @@ impl<R: Role> Machine for JobClient<R> {
 
     fn work(&mut self, now: Instant, waker: &Waker) {
         self.stream.role.set_driver(waker);
-        let mut frames = 0;
-        while frames < WORK_BUDGET && self.take_frame(now) {
-            frames += 1;
-        }
-        if frames == WORK_BUDGET {
-            waker.wake_by_ref();
-        }
+        self.take_frames(WORK_BUDGET, now, waker);
         self.stream.work(self.reconnect.connection(), now, waker);
         if self.stream.role.is_done() && !self.is_over {
             self.finish(None);
@@ -250,24 +238,11 @@ impl<R: Role> Machine for JobClient<R> {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => self.finish(Some(self.reconnect.given_up(&self.stream.name))),
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        let error = why.to_error(&self.stream.name);
-        if why.is_final() {
-            self.finish(Some(error));
-        } else {
-            self.stream.lost(&error, true);
-            if let Some((why, retry_in)) = self.reconnect.lost(error, now) {
-                self.events.push(Event::Lost { why, retry_in });
-            }
-        }
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Frames to a receiver by pattern, and failures of its streams and its connection.
 
+use std::time::Duration;
+
 use netchan_proto::conn::{ConnectionError, Event as Frame};
 use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{ErrorFrame, Reply, StreamId};
@@ -10,21 +12,14 @@ use super::state::ActiveChannel;
 use super::{MAX_OPENS, PatternCore, Phase};
 use crate::client::payloads::Payloads;
 use crate::client::receiver::subscription::StreamFailure;
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::machine::connection_error;
+use crate::machine::{Machine, connection_error};
 
-impl PatternCore {
-    /// Handles one frame of the connection. `false`: there is none.
-    pub(super) fn take_frame(&mut self, now: Instant) -> bool {
-        match self.reconnect.poll_frame(now) {
-            Some(Ok(frame)) => self.on_frame(frame, now),
-            Some(Err(error)) => self.on_failure(&error, now),
-            None => return false,
-        }
-        self.advance_deletions(now);
-        self.grant_shared();
-        true
+impl Client for PatternCore {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
@@ -95,6 +90,39 @@ impl PatternCore {
         }
     }
 
+    fn after_frame(&mut self, now: Instant) {
+        self.advance_deletions(now);
+        self.grant_shared();
+    }
+
+    fn on_interrupted(&mut self, _: &Loss, _: Instant) {
+        self.forget_streams();
+        self.is_settled = true;
+    }
+
+    fn on_retry(&mut self, loss: &Loss, retry_in: Duration, _: Instant) {
+        self.events.push(Event::Lost { why: loss.to_error(&self.options.pattern), retry_in });
+        if self.is_over() {
+            self.reconnect.finish(); // the next commit wakes it up
+        }
+    }
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.forget_streams();
+        self.is_settled = true;
+        self.fail(loss.to_error(&self.options.pattern));
+    }
+
+    fn peer_too_old(&mut self, error: &ConnectionError) -> Option<Error> {
+        // A stranger must not end the receiver. A peer that has completed the handshake has the token, if one is needed.
+        let was_ready = self.reconnect.connection().is_some_and(|connection| connection.peer().is_some());
+        let text = "the peer does not support patterns; receive each channel by its name";
+        (was_ready && error.code() == Some(ErrorCode::UNKNOWN_CRITICAL))
+            .then(|| Error::new(ErrorKind::Protocol, text).of(&self.options.pattern))
+    }
+}
+
+impl PatternCore {
     fn asks_for_deletions(&self, id: StreamId) -> bool {
         self.reports.as_ref().is_some_and(|reports| reports.is_request(id))
     }
@@ -238,23 +266,6 @@ impl PatternCore {
             self.reconnect.restart(why, now);
         } else {
             self.fail(why);
-        }
-        self.is_settled = true;
-    }
-
-    /// The connection failed.
-    pub(super) fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        self.forget_streams();
-        let why = connection_error(error, &self.options.pattern);
-        // Whoever has completed the handshake has the token, if one is needed.
-        let was_ready = self.reconnect.connection().is_some_and(|connection| connection.peer().is_some());
-        match error.code() {
-            Some(ErrorCode::UNKNOWN_CRITICAL) if was_ready => {
-                let text = "the peer does not support patterns; receive each channel by its name";
-                self.fail(Error::new(ErrorKind::Protocol, text).of(&self.options.pattern));
-            }
-            _ if self.reconnect.is_final(error) => self.fail(why),
-            _ => self.reconnect.fail(why, now),
         }
         self.is_settled = true;
     }

@@ -14,6 +14,7 @@ use super::PatternCore;
 use super::options::Received;
 use super::state::Head;
 use crate::client::receiver::options::Next;
+use crate::client::reconnect::Client;
 
 impl PatternCore {
     /// The next record by time, or what comes in its place.

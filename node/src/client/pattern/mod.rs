@@ -57,7 +57,7 @@ use self::share::Share;
 use self::state::{ActiveChannel, ChannelState, MatchingChannel};
 use super::receiver::options::Next;
 use crate::client::payloads::Payloads;
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events, Source};
@@ -575,29 +575,11 @@ impl Machine for PatternCore {
             self.renew_hold(now);
         }
         self.advance_deletions(now);
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => {
-                self.forget_streams();
-                self.fail(self.reconnect.given_up(&self.options.pattern));
-            }
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        self.forget_streams();
-        self.is_settled = true;
-        let error = self.reconnect.error_of(&why, &self.options.pattern);
-        if why.is_final() {
-            self.fail(error);
-        } else if let Some((why, retry_in)) = self.reconnect.lost(error, now) {
-            self.events.push(Event::Lost { why, retry_in });
-            if self.is_over() {
-                self.reconnect.finish(); // the next commit wakes it up
-            }
-        }
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {

@@ -46,7 +46,7 @@ pub(crate) struct PublisherStream {
     backoff: Backoff,
     /// The time from which it wants a stream. `None` while it has one, or needs none.
     pub(super) open_at: Option<Instant>,
-    /// The first reason for which the current connection has failed.
+    /// The reason for which the link has closed a connection that worked, with the name of this channel.
     pub(super) failure: Option<Error>,
     /// The node of the last stream, which errors name.
     pub(super) peer: Option<NodeId>,

@@ -8,21 +8,22 @@ pub(crate) mod options;
 pub(crate) mod subscription;
 
 use std::task::Waker;
+use std::time::Duration;
 
 use netchan_proto::batch::{RecordBatch, RecordView};
-use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
+use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, CursorName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, Offset, Position, Positions, Side, Start};
 
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::payloads::Payloads;
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::Error;
 use crate::event::{Event, Events, Source};
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// Frames that one [`Machine::work`] handles before it yields.
 const WORK_BUDGET: usize = 256;
@@ -183,14 +184,25 @@ impl ReceiverCore {
         self.subscription.receiver.take_confirmed()
     }
 
-    /// Handles one frame of the connection. `false`: there is none.
-    fn take_frame(&mut self, now: Instant) -> bool {
-        match self.reconnect.poll_frame(now) {
-            Some(Ok(frame)) => self.on_frame(frame, now),
-            Some(Err(error)) => self.on_failure(&error, now),
-            None => return false,
+    fn on_stream_failure(&mut self, failure: StreamFailure, now: Instant) {
+        match failure {
+            StreamFailure::Retryable(why) => self.reconnect.restart(why, now),
+            StreamFailure::Protocol(error) => self.peer_broke_protocol(&error.to_string(), now),
+            StreamFailure::Final(error) => self.fail(error),
         }
-        true
+    }
+
+    /// No other connection would cure this error.
+    fn fail(&mut self, error: Error) {
+        let error = self.reconnect.name_peer(error);
+        self.subscription.fail(error);
+        self.reconnect.finish();
+    }
+}
+
+impl Client for ReceiverCore {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
@@ -217,35 +229,23 @@ impl ReceiverCore {
         }
     }
 
-    fn on_stream_failure(&mut self, failure: StreamFailure, now: Instant) {
-        match failure {
-            StreamFailure::Retryable(why) => self.reconnect.restart(why, now),
-            StreamFailure::Protocol(error) => {
-                if let Some(connection) = self.reconnect.connection() {
-                    let error = connection.close_with(ErrorCode::PROTOCOL, &error.to_string());
-                    self.on_failure(&error, now);
-                }
-            }
-            StreamFailure::Final(error) => self.fail(error),
-        }
-    }
-
-    /// The connection failed.
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
+    fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
         self.subscription.on_stream_lost();
-        let why = connection_error(error, self.name());
-        if self.reconnect.is_final(error) {
-            self.fail(why);
-        } else {
-            self.reconnect.fail(why, now);
+        if loss.is_move() {
+            self.subscription.leave_cursor();
         }
     }
 
-    /// No other connection would cure this error.
-    fn fail(&mut self, error: Error) {
-        let error = self.reconnect.name_peer(error);
-        self.subscription.fail(error);
-        self.reconnect.finish();
+    fn on_retry(&mut self, loss: &Loss, retry_in: Duration, _: Instant) {
+        self.events.push(Event::Lost { why: loss.to_error(self.name()), retry_in });
+        if self.is_over() {
+            self.reconnect.finish(); // the next commit wakes it up
+        }
+    }
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.subscription.on_stream_lost();
+        self.fail(loss.to_error(self.name()));
     }
 }
 
@@ -256,12 +256,7 @@ impl Machine for ReceiverCore {
 
     /// Handles frames, as far as credit reaches. Not needed while [`ReceiverCore::next`] is called.
     fn work(&mut self, now: Instant, waker: &Waker) {
-        for _ in 0..WORK_BUDGET {
-            if !self.take_frame(now) {
-                return;
-            }
-        }
-        waker.wake_by_ref();
+        self.take_frames(WORK_BUDGET, now, waker);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -270,31 +265,11 @@ impl Machine for ReceiverCore {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.subscription.check_end_time(&mut self.reconnect, now);
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => {
-                self.subscription.on_stream_lost();
-                self.fail(self.reconnect.given_up(self.name()));
-            }
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        self.subscription.on_stream_lost();
-        if why == DisconnectReason::Moved {
-            self.subscription.leave_cursor();
-        }
-        let error = self.reconnect.error_of(&why, self.name());
-        if why.is_final() {
-            self.fail(error);
-        } else if let Some((why, retry_in)) = self.reconnect.lost(error, now) {
-            self.events.push(Event::Lost { why, retry_in });
-            if self.is_over() {
-                self.reconnect.finish(); // the next commit wakes it up
-            }
-        }
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {

@@ -4,6 +4,7 @@ mod appends;
 mod cursors;
 mod end_to_end;
 mod late_start;
+mod losses;
 mod merge;
 mod pattern_cursors;
 mod pattern_frames;

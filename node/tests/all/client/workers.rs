@@ -21,7 +21,7 @@ use crate::wire::{NodeEnd, Unread, Wire};
 
 const LEASE: Duration = Duration::from_secs(30);
 
-fn work(worker: &str, assign: Assign) -> Work {
+pub(super) fn work(worker: &str, assign: Assign) -> Work {
     Work {
         name: name("jobs"),
         group: CursorName::new("workers").unwrap(),

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
 
-use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
+use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::limits::{BACKOFF_MAX, MAX_LINK_LOGS, MAX_MATCHES};
 use netchan_proto::wire::{StreamId, Watch, Watched};
-use netchan_proto::{ChannelName, ErrorCode, Holder, Instant, LogId, NodeId, Side};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Side};
 
 use super::log_worker::LogWorker;
 use super::selection::Selection;
@@ -16,10 +16,10 @@ use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::holders::Listed;
 use crate::client::jobs::stream::StreamEnd;
 use crate::client::jobs::{Role, WORK_BUDGET};
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// The pause between two attempts to connect. It does not grow, so that all workers reach a node that returns at about the same time.
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
@@ -145,34 +145,6 @@ impl Link {
         self.member.as_ref().map(|member| member.holder.clone())
     }
 
-    fn on_frame(&mut self, frame: Frame, now: Instant) {
-        match frame {
-            Frame::Ready(peer) => self.on_ready(peer.node, now),
-            Frame::Watched(id, watched) => self.on_watched(id, watched),
-            Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
-                let why = Error::refusal(error.code, error.at, &error.text, &self.selection);
-                if error.retryable || error.code.is_retryable() {
-                    self.release_all(&why);
-                    self.reconnect.restart(why, now);
-                } else {
-                    self.fail(why);
-                }
-            }
-            frame => {
-                let Some(index) = self.workers.iter().position(|it| it.owns(&frame)) else { return };
-                match self.workers[index].on_frame(frame, &self.events, now) {
-                    Ok(()) => {}
-                    Err(StreamEnd::Protocol(wrong)) => {
-                        let Some(connection) = self.reconnect.connection() else { return };
-                        let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
-                        self.on_failure(&error, now);
-                    }
-                    Err(end) => self.release(index, end),
-                }
-            }
-        }
-    }
-
     fn on_ready(&mut self, peer: NodeId, now: Instant) {
         if let Some(Err(why)) = self.chosen.as_ref().map(|chosen| chosen.check_peer(peer, &self.selection)) {
             return self.reconnect.restart(why, now);
@@ -244,20 +216,64 @@ impl Link {
         }
     }
 
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let why = connection_error(error, &self.selection);
-        if is_final(error) {
-            return self.fail(why);
-        }
-        self.release_all(&why);
-        self.reconnect.fail(why, now);
-    }
-
     /// Ends it, and releases its logs.
     pub(crate) fn fail(&mut self, why: Error) {
         self.release_all(&why);
         self.reconnect.finish();
         self.failure.get_or_insert(why);
+    }
+}
+
+impl Client for Link {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
+    }
+
+    fn on_frame(&mut self, frame: Frame, now: Instant) {
+        match frame {
+            Frame::Ready(peer) => self.on_ready(peer.node, now),
+            Frame::Watched(id, watched) => self.on_watched(id, watched),
+            Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
+                let why = Error::refusal(error.code, error.at, &error.text, &self.selection);
+                if error.retryable || error.code.is_retryable() {
+                    self.release_all(&why);
+                    self.reconnect.restart(why, now);
+                } else {
+                    self.fail(why);
+                }
+            }
+            frame => {
+                let Some(index) = self.workers.iter().position(|it| it.owns(&frame)) else { return };
+                match self.workers[index].on_frame(frame, &self.events, now) {
+                    Ok(()) => {}
+                    Err(StreamEnd::Protocol(wrong)) => self.peer_broke_protocol(&wrong, now),
+                    Err(end) => self.release(index, end),
+                }
+            }
+        }
+    }
+
+    fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
+        self.release_all(&loss.to_error(&self.selection));
+        // The back-off must stay shorter than the fixed pause.
+        self.reconnect.mark_progress();
+    }
+
+    fn on_retry(&mut self, loss: &Loss, _: Duration, now: Instant) {
+        let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
+        let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
+        self.retry_at = Some(now.plus(retry_in));
+        if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
+            let why = loss.to_error(&self.selection);
+            self.events.push(match self.holder() {
+                Some(holder) => Event::HolderLost { holder, why },
+                None => Event::Lost { why, retry_in },
+            });
+        }
+    }
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.fail(loss.to_error(&self.selection));
     }
 }
 
@@ -267,16 +283,7 @@ impl Machine for Link {
     }
 
     fn work(&mut self, now: Instant, waker: &Waker) {
-        for left in (0..WORK_BUDGET).rev() {
-            match self.reconnect.poll_frame(now) {
-                Some(Ok(frame)) => self.on_frame(frame, now),
-                Some(Err(error)) => self.on_failure(&error, now),
-                None => break,
-            }
-            if left == 0 {
-                waker.wake_by_ref();
-            }
-        }
+        self.take_frames(WORK_BUDGET, now, waker);
         for index in (0..self.workers.len()).rev() {
             let LogWorker { stream, gathering, .. } = &mut self.workers[index];
             if let (Some(gathering), Some(connection)) = (gathering, self.reconnect.connection()) {
@@ -299,31 +306,11 @@ impl Machine for Link {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.retry_at.take_if(|at| *at <= now);
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => self.fail(self.reconnect.given_up(&self.selection)),
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        let error = why.to_error(&self.selection);
-        if why.is_final() {
-            return self.fail(error);
-        }
-        self.release_all(&error);
-        self.reconnect.mark_progress();
-        let Some((why, _)) = self.reconnect.lost(error, now) else { return };
-        let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
-        let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
-        self.retry_at = Some(now.plus(retry_in));
-        if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
-            self.events.push(match self.holder() {
-                Some(holder) => Event::HolderLost { holder, why },
-                None => Event::Lost { why, retry_in },
-            });
-        }
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {

@@ -16,10 +16,11 @@ mod turns;
 
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
 use netchan_proto::client::ClientError;
 use netchan_proto::client::parts::is_refusal_of_data;
-use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
+use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, ErrorCode, Instant, Side};
 
@@ -30,11 +31,11 @@ use self::pool::{Arrival, Inbox};
 use self::requests::Requests;
 use super::stream::PublisherStream;
 use crate::client::failure::client_error;
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::Error;
 use crate::event::Event;
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// Frames that one [`Machine::work`] handles, and sends, before it yields.
 const WORK_BUDGET: usize = 256;
@@ -114,47 +115,12 @@ impl Link {
         self.streams.push(stream.driven_by(&self.inbox.driver));
     }
 
-    /// Returns true if there may be more frames.
-    fn take_frames(&mut self, now: Instant) -> bool {
+    /// Any byte that has come since a publisher joined shows that the connection is alive.
+    fn confirm_joined(&mut self) {
         if let Some(connection) = self.reconnect.ready_connection()
             && self.joined_at.take_if(|bytes| *bytes < connection.traffic().bytes_in).is_some()
         {
             self.streams.iter_mut().for_each(|stream| stream.patience.on_reached());
-        }
-        for _ in 0..WORK_BUDGET {
-            match self.reconnect.poll_frame(now) {
-                Some(Ok(frame)) => self.on_frame(frame, now),
-                Some(Err(error)) => self.on_failure(&error, now),
-                None => return false,
-            }
-        }
-        true
-    }
-
-    fn on_frame(&mut self, frame: Frame, now: Instant) {
-        match frame {
-            Frame::Ready(peer) => {
-                self.streams.iter_mut().for_each(|stream| stream.patience.on_reached());
-                match self.streams.iter().try_for_each(|it| it.chosen.check_peer(peer.node, &it.queue.name)) {
-                    Ok(()) => self.open_streams(now),
-                    Err(why) => self.restart(|_| why.clone(), now),
-                }
-            }
-            Frame::GoAway(go_away) => {
-                self.is_draining = true;
-                self.streams
-                    .iter()
-                    .for_each(|it| it.queue.events.push(Event::GoingAway { drain: go_away.drain }));
-            }
-            Frame::PublishOpened(id, _)
-            | Frame::PublishAck(id, _)
-            | Frame::AppendReply(id, _)
-            | Frame::Credit(id)
-            | Frame::End(id, _)
-            | Frame::Reply(id, _)
-            | Frame::StreamError(id, _) => self.on_stream_frame(id, frame, now),
-            // A request of the peer, which the connection has refused.
-            _ => {}
         }
     }
 
@@ -168,7 +134,7 @@ impl Link {
             Ok(()) if stream.is_over => self.remove_finished(),
             Ok(()) if was_refused && !stream.is_refused => self.probes = Probes::default(),
             Ok(()) => {}
-            Err(ClientError::Connection(error)) => self.on_failure(&error, now),
+            Err(ClientError::Connection(error)) => self.connection_failed(error, now),
             Err(error) => self.on_stream_failure(index, &error, now),
         }
     }
@@ -205,20 +171,10 @@ impl Link {
         self.reconnect.on_stream_failed(now);
     }
 
-    /// The connection has failed. The driver writes what is queued, and then reports it gone.
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        self.requests.fail(|about| self.reconnect.name_peer(connection_error(error, about)));
-        for stream in &mut self.streams {
-            stream.forget_connection();
-            let why = connection_error(error, &stream.queue.name);
-            if is_final(error) {
-                stream.finish(why);
-            } else {
-                stream.failure.get_or_insert(why);
-            }
-        }
-        self.reconnect.on_failed(now);
-        self.remove_finished();
+    /// Records are sent again on the next connection. Requests are not, since they may have been carried out.
+    fn forget_connection(&mut self, loss: &Loss) {
+        self.requests.fail(|about| loss.to_error(about));
+        self.streams.iter_mut().for_each(PublisherStream::forget_connection);
     }
 
     /// A longer heartbeat applies only while nothing waits for the node.
@@ -253,6 +209,65 @@ impl Link {
     }
 }
 
+impl Client for Link {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
+    }
+
+    fn on_frame(&mut self, frame: Frame, now: Instant) {
+        match frame {
+            Frame::Ready(peer) => {
+                self.streams.iter_mut().for_each(|stream| stream.patience.on_reached());
+                match self.streams.iter().try_for_each(|it| it.chosen.check_peer(peer.node, &it.queue.name)) {
+                    Ok(()) => self.open_streams(now),
+                    Err(why) => self.restart(|_| why.clone(), now),
+                }
+            }
+            Frame::GoAway(go_away) => {
+                self.is_draining = true;
+                self.streams
+                    .iter()
+                    .for_each(|it| it.queue.events.push(Event::GoingAway { drain: go_away.drain }));
+            }
+            Frame::PublishOpened(id, _)
+            | Frame::PublishAck(id, _)
+            | Frame::AppendReply(id, _)
+            | Frame::Credit(id)
+            | Frame::End(id, _)
+            | Frame::Reply(id, _)
+            | Frame::StreamError(id, _) => self.on_stream_frame(id, frame, now),
+            // A request of the peer, which the connection has refused.
+            _ => {}
+        }
+    }
+
+    fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
+        self.forget_connection(loss);
+        self.remove_finished();
+    }
+
+    fn on_retry(&mut self, loss: &Loss, retry_in: Duration, now: Instant) {
+        for stream in &mut self.streams {
+            let why = match stream.failure.take() {
+                Some(why) => self.reconnect.name_peer(why),
+                None => loss.to_error(&stream.queue.name),
+            };
+            stream.patience.on_lost(&why, now);
+            stream.is_moving = false;
+            stream.queue.events.push(Event::Lost { why, retry_in });
+        }
+        self.end_exclusive(now);
+    }
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.forget_connection(loss);
+        for stream in &mut self.streams {
+            stream.finish(loss.to_error(&stream.queue.name));
+        }
+        self.remove_finished();
+    }
+}
+
 impl Machine for Link {
     fn connection(&mut self) -> Option<&mut Connection> {
         self.reconnect.connection()
@@ -261,10 +276,11 @@ impl Machine for Link {
     fn work(&mut self, now: Instant, waker: &Waker) {
         self.inbox.driver.set(waker);
         self.wake_at = None;
-        let mut has_more = self.take_frames(now);
+        self.confirm_joined();
+        self.take_frames(WORK_BUDGET, now, waker);
         self.admit_arrivals(now);
         self.open_streams(now);
-        has_more |= self.take_turns(now);
+        let has_more = self.take_turns(now);
         self.move_streams(now);
         self.remove_finished();
         self.count_control_frames(now);
@@ -288,30 +304,11 @@ impl Machine for Link {
             stream.finish(stream.patience.error(&stream.queue.name));
         }
         self.remove_finished();
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing | Passed::GivenUp => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        self.requests.fail(|about| self.reconnect.name_peer(why.to_error(about)));
-        let retry_in = self.reconnect.on_lost(now).unwrap_or_default();
-        for stream in &mut self.streams {
-            stream.forget_connection();
-            let error = why.to_error(&stream.queue.name);
-            if why.is_final() {
-                stream.finish(error);
-                continue;
-            }
-            let why = self.reconnect.name_peer(stream.failure.take().unwrap_or(error));
-            stream.patience.on_lost(&why, now);
-            stream.is_moving = false;
-            stream.queue.events.push(Event::Lost { why, retry_in });
-        }
-        self.remove_finished();
-        self.end_exclusive(now);
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {
