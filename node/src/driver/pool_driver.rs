@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use netchan_proto::limits::{ANSWER_PATIENCE, HANDSHAKE_TIMEOUT};
 use netchan_proto::{Instant, NodeId, Roles};
 
 use crate::client::chosen_log::ChosenLog;
-use crate::client::holders::Listed;
+use crate::client::holders::{Listed, ends_search};
 use crate::client::jobs::JobClient;
 use crate::client::jobs::pool::link::Link;
 use crate::client::jobs::pool::logs::Logs;
@@ -20,8 +19,7 @@ use crate::client::reconnect::{GiveUp, Reconnect};
 use crate::driver::client_driver::{ClientLink, drive};
 use crate::driver::route::{Roster, SharedConnector};
 use crate::driver::{Connector, NodeRuntime, Runtime, Timer};
-use crate::error::{Error, ErrorKind};
-use crate::event::Event;
+use crate::error::Error;
 use crate::machine::Machine;
 
 /// The pause before a member is tried again that has refused the worker.
@@ -97,9 +95,10 @@ impl<Rt: Runtime> Search<Rt> {
         let mut reconnect = Reconnect::new(&self.runtime.node(), Roles::RECEIVES);
         if let Some(listed) = &node.listed {
             reconnect.only_to(node.id());
-            let is_likely = listed.is_running && !node.id().is_temporary();
-            let default = if is_likely { HANDSHAKE_TIMEOUT } else { ANSWER_PATIENCE };
-            after = after.or(Some(default)).filter(|_| !logs.options.follows);
+            if after.is_none() {
+                reconnect.finish_attempts();
+            }
+            after = after.or(Some(listed.patience())).filter(|_| !logs.options.follows);
         }
         let reconnect = reconnect.giving_up(after.map(|after| GiveUp { after, since: now }));
         let chosen = if let Reach::One(_, chosen) = &self.reach { chosen.clone() } else { None };
@@ -132,12 +131,9 @@ impl<Rt: Runtime> NodeLinks<Rt> {
     }
 
     /// Closes all links. Their logs are parked.
-    fn close(&mut self, why: &Error, logs: &mut Logs, now: Instant) {
+    fn close(&mut self, logs: &mut Logs, now: Instant) -> Result<(), Error> {
         self.connections.clear();
-        for mut link in self.links.drain(..) {
-            link.fail(why.clone());
-            logs.take_released(&mut link, now);
-        }
+        logs.close_links(std::mem::take(&mut self.links), now)
     }
 }
 
@@ -165,7 +161,10 @@ impl<Rt: Runtime> PoolDriver<Rt> {
                 self.logs.take_released(link, now);
             }
         }
-        self.handle_failures(now)?;
+        for node in self.nodes.values_mut().filter(|node| node.links.iter().any(Link::is_over)) {
+            node.retry_at = now.plus(REFUSED_PAUSE);
+            node.close(&mut self.logs, now)?;
+        }
         if self.assign_logs(now) {
             cx.waker().wake_by_ref();
         }
@@ -192,11 +191,10 @@ impl<Rt: Runtime> PoolDriver<Rt> {
         let Reach::All(roster) = &mut self.search.reach else { return Ok(()) };
         let Poll::Ready((all, error)) = roster.poll_next(cx) else { return Ok(()) };
         cx.waker().wake_by_ref();
-        let gone = Error::new(ErrorKind::Unreachable, "the node is no longer in the cluster");
         self.nodes.retain(|id, node| {
             let stays = node.links.iter().any(Link::is_ready) || all.iter().any(|it| it.holder.node() == *id);
             if !stays {
-                node.close(&gone, &mut self.logs, now);
+                let _ = node.close(&mut self.logs, now); // only a node that is no member ends the worker
             }
             stays
         });
@@ -219,29 +217,10 @@ impl<Rt: Runtime> PoolDriver<Rt> {
             self.knows_nodes = true;
             return Ok(());
         };
-        let is_late = self.search.give_up.map_or(!self.search.waits, |it| it.since.plus(it.after) <= now);
-        // A node may join a cluster later.
-        if is_late || !(why.is_retryable() || why.kind() == ErrorKind::Unsupported) {
+        if ends_search(&why, self.search.give_up, self.search.waits, now) {
             return Err(why);
         }
-        self.logs.events.push(Event::Lost { why, retry_in: Duration::from_millis(500) });
-        Ok(())
-    }
-
-    /// Handles links that have failed for good. That ends a worker of one node, while other members go on.
-    fn handle_failures(&mut self, now: Instant) -> Result<(), Error> {
-        for node in self.nodes.values_mut() {
-            let Some(why) = node.links.iter().find_map(Link::failure).cloned() else { continue };
-            let matters = node.links.iter().any(Link::may_have_logs) || why.kind() == ErrorKind::Auth;
-            node.close(&why, &mut self.logs, now);
-            node.retry_at = now.plus(REFUSED_PAUSE);
-            let Some(Listed { holder, .. }) = &node.listed else { return Err(why) };
-            if matters && self.logs.options.follows {
-                self.logs.events.push(Event::HolderLost { holder: holder.clone(), why });
-            } else if matters {
-                self.logs.fail(why.of(holder));
-            }
-        }
+        self.logs.on_unanswered(why);
         Ok(())
     }
 
@@ -281,8 +260,7 @@ impl<Rt: Runtime> PoolDriver<Rt> {
             && (self.nodes.is_empty()
                 || (self.logs.options.follows && self.nodes.values().all(has_answered)));
         if is_missing {
-            let missing = Error::new(ErrorKind::NoChannel, "there is no such channel");
-            self.logs.fail(missing.of(&self.search.selection));
+            self.logs.on_missing(&self.search.selection);
         }
         is_missing
     }

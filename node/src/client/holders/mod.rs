@@ -25,6 +25,7 @@ use netchan_proto::{ChannelName, CursorName, Holder, Instant, NodeId, Pattern, P
 use self::commits::Commit;
 pub use self::nodes::Listed;
 use self::nodes::Part;
+pub(crate) use self::nodes::ends_search;
 use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
 use crate::error::Error;

@@ -15,7 +15,8 @@ use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use crate::wake::lock;
 
-/// How long the start waits for a node that is unlikely to answer.
+/// The time for which a node that is unlikely to answer may refuse, and for which it holds up the start of a receiver that follows. More
+/// would delay every run in a cluster with a stopped member. It never ends an attempt, since a member may be seconds away.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The pause before the follower of a bucket is asked again, which may have taken over.
 const FOLLOWER_PAUSE: Duration = Duration::from_secs(1);
@@ -40,6 +41,23 @@ impl Listed {
     pub fn new(holder: Holder, is_running: bool, addresses: Vec<SocketAddr>) -> Listed {
         Listed { holder, is_running, addresses }
     }
+
+    /// Returns true if it will probably answer. Most members without a data directory accept no connection.
+    fn is_likely(&self) -> bool {
+        self.is_running && !self.holder.node().is_temporary()
+    }
+
+    /// The time for which a receiver or worker that does not follow makes new attempts at it, unless the program has set one.
+    pub(crate) fn patience(&self) -> Duration {
+        if self.is_likely() { HANDSHAKE_TIMEOUT } else { PATIENCE }
+    }
+}
+
+/// Returns true if a receiver or worker ends, because no member has answered yet and the last one has failed with `why`.
+pub(crate) fn ends_search(why: &Error, give_up: Option<GiveUp>, waits: bool, now: Instant) -> bool {
+    let is_late = give_up.map_or(!waits, |GiveUp { after, since }| now.since(since) >= after);
+    // A node may join a cluster later.
+    is_late || !(why.is_retryable() || why.kind() == ErrorKind::Unsupported)
 }
 
 /// The next record of a node, while it waits to be merged.
@@ -167,12 +185,7 @@ impl HoldersCore {
 
     /// No member has ever answered.
     fn on_unanswered(&mut self, why: Error, now: Instant) {
-        let gives_up = match self.options.give_up {
-            Some(GiveUp { after, since }) => now.since(since) >= after,
-            None => self.is_closing,
-        };
-        // A node may join a cluster later.
-        if gives_up || !(why.is_retryable() || why.kind() == ErrorKind::Unsupported) {
+        if ends_search(&why, self.options.give_up, !self.is_closing, now) {
             self.failure.get_or_insert(why);
         } else if self.unanswered.is_none() {
             self.events.push(Event::Lost { why, retry_in: Duration::ZERO });
@@ -181,8 +194,7 @@ impl HoldersCore {
     }
 
     pub(super) fn core_for(&self, listed: &Listed) -> Box<PatternCore> {
-        let is_likely = listed.is_running && !listed.holder.node().is_temporary();
-        let default = self.is_closing.then_some(if is_likely { HANDSHAKE_TIMEOUT } else { PATIENCE });
+        let default = self.is_closing.then(|| listed.patience());
         let after = self
             .options
             .give_up
@@ -193,7 +205,10 @@ impl HoldersCore {
         let (holder, logs) = (listed.holder.clone(), Arc::clone(&self.logs));
         let was_forgotten =
             (self.resumes || self.began.is_some()) && self.retirements.get(holder.node()).is_some();
-        let core = PatternCore::of_holder(&self.node, options, holder, logs, was_forgotten);
+        let mut core = PatternCore::of_holder(&self.node, options, holder, logs, was_forgotten);
+        if after.is_none() {
+            core.finish_attempts();
+        }
         let saved = &lock(&self.logs).saved;
         let saved = Some(saved).filter(|saved| self.resumes || !saved.is_of_first_run());
         Box::new(core.trailing(self.trailing_cursor.clone()).reporting(self.reports_deletions, saved))
@@ -326,9 +341,10 @@ impl HoldersCore {
 
     /// Whether the start waits for the outcome of the first attempt at this node.
     pub(super) fn waits_for(&self, part: &Part) -> bool {
-        let is_likely = part.is_connected() || (part.listed.is_running && !part.node().is_temporary());
+        // A receiver that does not follow cannot end before that outcome, so it gains nothing by guessing the start or the order.
+        let is_needed = self.is_closing || part.is_connected() || part.listed.is_likely();
         part.is_initial
-            && (is_likely || self.patience_ends().is_some_and(|at| self.now < at))
+            && (is_needed || self.patience_ends().is_some_and(|at| self.now < at))
             && part.core.as_ref().is_some_and(|core| !core.is_settled())
     }
 

@@ -74,6 +74,11 @@ impl PatternCore {
         self.reconnect.is_to_follower()
     }
 
+    /// Lets no time to give up end an attempt that is under way.
+    pub(crate) fn finish_attempts(&mut self) {
+        self.reconnect.finish_attempts();
+    }
+
     /// Ends the back-off.
     pub(crate) fn retry_now(&mut self) {
         self.reconnect.retry_now();

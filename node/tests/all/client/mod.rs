@@ -3,6 +3,7 @@
 mod appends;
 mod cursors;
 mod end_to_end;
+mod far_members;
 mod late_start;
 mod losses;
 mod merge;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use self::peer_check::{Checked, PeerCheck};
 use super::error::{ClientError, is_final};
 use crate::conn::{Connection, ConnectionConfig, ConnectionError, Event};
-use crate::limits::{BACKOFF_MAX, CLOSE_TIMEOUT};
+use crate::limits::{BACKOFF_MAX, CLOSE_TIMEOUT, PEER_TIMEOUT};
 use crate::subscription::backoff::Backoff;
 use crate::wire::ErrorFrame;
 use crate::{ErrorCode, Instant, NodeId, Roles, Side};
@@ -52,6 +52,8 @@ pub struct Reconnect {
     now: Instant,
     /// The time without a connection after which to give up; `None` never does.
     give_up_after: Option<Duration>,
+    /// The least time for each step of an attempt, however short `give_up_after` is.
+    step_time: Duration,
     /// Since when there is no connection. `None` while there is one, and before the first was wanted.
     unreachable_since: Option<Instant>,
     /// The same, from the handshake until the first frame after it: a node that refuses to serve does not count as reached.
@@ -76,6 +78,7 @@ impl Reconnect {
             has_failed: false,
             now: Instant(0),
             give_up_after: None,
+            step_time: Duration::ZERO,
             unreachable_since: None,
             unserved_since: None,
             connecting: None,
@@ -88,6 +91,12 @@ impl Reconnect {
     /// that time for each step of its handshake. By default it tries for ever. Call this before the first attempt.
     pub fn give_up_after(&mut self, time: Duration, now: Instant) {
         (self.give_up_after, self.unreachable_since) = (Some(time), Some(now));
+    }
+
+    /// Gives up only between attempts. A short time then limits only a node that refuses, since a silent one may just be far away.
+    #[doc(hidden)]
+    pub fn finish_attempts(&mut self) {
+        self.step_time = PEER_TIMEOUT;
     }
 
     /// Treats a connection to any other node as a failed attempt: addresses change hands.
@@ -108,6 +117,14 @@ impl Reconnect {
         self.backoff.reset();
         if matches!(self.state, State::Waiting { .. }) {
             self.state = State::Due;
+        }
+    }
+
+    /// Makes the back-off that has begun end at `at`.
+    #[doc(hidden)]
+    pub fn retry_at(&mut self, at: Instant) {
+        if let State::Waiting { until } = &mut self.state {
+            *until = at;
         }
     }
 
@@ -234,6 +251,10 @@ impl Reconnect {
     #[doc(hidden)]
     pub fn last_step(&self) -> Option<Instant> {
         match &self.state {
+            // The question for the peer's id or role takes one more round trip.
+            State::Up { connection } if self.peer.as_ref().is_some_and(PeerCheck::is_asking) => {
+                Some(connection.last_progress())
+            }
             State::Up { connection } => (!connection.is_ready()).then(|| connection.last_received()),
             _ => self.connecting,
         }
@@ -346,6 +367,7 @@ impl Reconnect {
 
     fn gives_up_at(&self) -> Option<Instant> {
         let (since, time) = self.unreachable_since.zip(self.give_up_after)?;
+        let time = if self.is_connecting() { time.max(self.step_time) } else { time };
         Some(self.last_step().map_or(since, |step| step.max(since)).plus(time))
     }
 

@@ -33,6 +33,10 @@ impl PeerCheck {
         PeerCheck { expected, asked: None, refused: None, is_follower: false }
     }
 
+    pub(super) fn is_asking(&self) -> bool {
+        self.asked.is_some() || self.refused.is_some()
+    }
+
     /// `is_first`: nothing has come since the connection is ready.
     pub(super) fn check(&mut self, frame: Event, is_first: bool, connection: &mut Connection) -> Checked {
         if let Some((asked, why)) = &self.refused {

@@ -47,7 +47,6 @@ pub(crate) struct Link {
     workers: Vec<LogWorker>,
     /// Logs whose stream has ended, and why; `None` if the connection was lost.
     pub(super) released: Vec<(LogWorker, Option<StreamEnd>)>,
-    retry_at: Option<Instant>,
     is_lost: bool,
     has_had_logs: bool,
     failure: Option<Error>,
@@ -76,7 +75,6 @@ impl Link {
             announced: VecDeque::new(),
             workers: Vec::new(),
             released: Vec::new(),
-            retry_at: None,
             is_lost: false,
             has_had_logs: false,
             failure: None,
@@ -85,7 +83,8 @@ impl Link {
 
     /// The node is one of all members, and is listed like this now.
     pub(crate) fn set_member(&mut self, listed: &Listed) {
-        (self.member, self.retry_at) = (Some(listed.clone()), None);
+        self.member = Some(listed.clone());
+        self.reconnect.retry_now();
     }
 
     /// Whether to take on the channels that are created from now on.
@@ -98,7 +97,7 @@ impl Link {
     }
 
     /// Returns true if jobs may be missed without this node. Most members without a data directory serve none, and no follower does.
-    pub(crate) fn may_have_logs(&self) -> bool {
+    pub(super) fn may_have_logs(&self) -> bool {
         let is_temporary = self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary());
         self.has_had_logs || !(is_temporary || self.reconnect.is_to_follower())
     }
@@ -124,7 +123,7 @@ impl Link {
     }
 
     /// The error that has ended it.
-    pub(crate) fn failure(&self) -> Option<&Error> {
+    pub(super) fn failure(&self) -> Option<&Error> {
         self.failure.as_ref()
     }
 
@@ -141,7 +140,7 @@ impl Link {
         }
     }
 
-    fn holder(&self) -> Option<Holder> {
+    pub(super) fn holder(&self) -> Option<Holder> {
         self.member.as_ref().map(|member| member.holder.clone())
     }
 
@@ -217,7 +216,7 @@ impl Link {
     }
 
     /// Ends it, and releases its logs.
-    pub(crate) fn fail(&mut self, why: Error) {
+    pub(super) fn fail(&mut self, why: Error) {
         self.release_all(&why);
         self.reconnect.finish();
         self.failure.get_or_insert(why);
@@ -255,14 +254,12 @@ impl Client for Link {
 
     fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
         self.release_all(&loss.to_error(&self.selection));
-        // The back-off must stay shorter than the fixed pause.
-        self.reconnect.mark_progress();
     }
 
     fn on_retry(&mut self, loss: &Loss, _: Duration, now: Instant) {
         let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
         let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
-        self.retry_at = Some(now.plus(retry_in));
+        self.reconnect.retry_at(now.plus(retry_in));
         if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
             let why = loss.to_error(&self.selection);
             self.events.push(match self.holder() {
@@ -301,11 +298,10 @@ impl Machine for Link {
         let streams = self.workers.iter().filter_map(|worker| worker.stream.deadline());
         let counts = self.workers.iter().enumerate();
         let counts = counts.filter_map(|(index, worker)| worker.gathering.as_ref()?.deadline(index == 0));
-        streams.chain(counts).chain(self.reconnect.deadline()).chain(self.retry_at).min()
+        streams.chain(counts).chain(self.reconnect.deadline()).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.retry_at.take_if(|at| *at <= now);
         self.check_connection(now);
     }
 
@@ -320,7 +316,7 @@ impl Machine for Link {
 
 impl ConnectingMachine for Link {
     fn wants_connect(&self, now: Instant) -> bool {
-        self.retry_at.is_none() && self.reconnect.wants_connect(now)
+        self.reconnect.wants_connect(now)
     }
 
     fn connecting(&mut self, now: Instant) {
@@ -362,6 +358,23 @@ mod tests {
             offered: announced.iter().map(|log| (*log, name())).collect(),
             announced,
             ..link
+        }
+    }
+
+    #[test]
+    fn a_stopped_member_is_given_up_after_two_seconds_of_refusals_but_not_within_an_attempt() {
+        let at = |seconds| Instant(0).plus(Duration::from_secs(seconds));
+        let listed = Listed::new(Holder::new(NodeId([7; 16]), "far"), false, Vec::new());
+        for refuses in [true, false] {
+            let mut link = Link { peer: None, ..link(NodeId::NONE, 0) };
+            link.reconnect.give_up_after(listed.patience(), at(0));
+            link.reconnect.finish_attempts();
+            link.set_member(&listed);
+            if refuses {
+                link.disconnected(DisconnectReason::Io("refused".into()), at(0));
+            }
+            link.handle_timeout(at(if refuses { 2 } else { 4 }));
+            assert_eq!(link.is_over(), refuses);
         }
     }
 

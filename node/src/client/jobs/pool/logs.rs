@@ -14,6 +14,7 @@ use netchan_proto::{ChannelName, Instant, LogId, Partitions};
 use super::Pool;
 use super::link::Link;
 use super::log_worker::LogWorker;
+use super::selection::Selection;
 use crate::client::jobs::Role;
 use crate::client::jobs::backlog::Backlog;
 use crate::client::jobs::stream::{JobStream, StreamEnd};
@@ -95,8 +96,41 @@ impl Logs {
     }
 
     /// Notes an error for the end.
-    pub(crate) fn fail(&mut self, error: Error) {
+    fn fail(&mut self, error: Error) {
         self.failure.get_or_insert(error);
+    }
+
+    /// No node has a log for the worker, and it does not wait for one.
+    pub(crate) fn on_missing(&mut self, selection: &Selection) {
+        self.fail(Error::new(ErrorKind::NoChannel, "there is no such channel").of(selection));
+    }
+
+    /// No member could be asked for the others yet, and the driver asks again.
+    pub(crate) fn on_unanswered(&self, why: Error) {
+        self.events.push(Event::Lost { why, retry_in: Duration::from_millis(500) });
+    }
+
+    /// Closes the links to a node, because one has failed for good or the node has left the cluster, and parks their logs. The failure
+    /// ends a worker of one node, while other members go on.
+    pub(crate) fn close_links(&mut self, links: Vec<Link>, now: Instant) -> Result<(), Error> {
+        let failure = links.iter().find_map(Link::failure).cloned();
+        let holder = links.first().and_then(Link::holder);
+        let may_have_logs = links.iter().any(Link::may_have_logs);
+        let gone = Error::new(ErrorKind::Unreachable, "the node is no longer in the cluster");
+        for mut link in links {
+            link.fail(failure.as_ref().unwrap_or(&gone).clone());
+            self.take_released(&mut link, now);
+        }
+        match (failure, holder) {
+            (None, _) => {}
+            (Some(why), None) => return Err(why),
+            (Some(why), _) if !may_have_logs && why.kind() != ErrorKind::Auth => {}
+            (Some(why), Some(holder)) if self.options.follows => {
+                self.events.push(Event::HolderLost { holder, why })
+            }
+            (Some(why), Some(holder)) => self.fail(why.of(holder)),
+        }
+        Ok(())
     }
 
     pub(crate) fn outcome(&mut self) -> Result<(), Error> {
