@@ -37,19 +37,22 @@
 //! | task | begin with | builder | handles |
 //! |---|---|---|---|
 //! | hold channels, listen, shut down | `Node::builder()` | [`NodeBuilder`](generic::NodeBuilder) | [`Node`](generic::Node) |
-//! | send, to this or another node | `node.sender(name)` | [`SenderBuilder`](generic::SenderBuilder) | [`Sender`], [`Sent`] |
-//! | store all records or none | `sender.append(records)` | | [`Append`] |
+//! | send, to this or another node | `node.sender(name)` | [`SenderBuilder`](generic::SenderBuilder) | [`Sender`](netchan_node::Sender), [`Sent`](netchan_node::Sent) |
+//! | store all records or none | `sender.append(records)` | | [`Append`](netchan_node::api::sender::Append) |
 //! | receive one channel | `node.receiver(name)` | [`ReceiverBuilder`](generic::ReceiverBuilder) | [`Receiver`](generic::Receiver) |
 //! | receive by pattern, or from all nodes | `node.receiver_of(pattern)` | [`PatternBuilder`](generic::PatternBuilder) | [`PatternReceiver`](generic::PatternReceiver) |
 //! | send into partitions by key | `.partitions(count)` | [`PartitionedBuilder`](generic::PartitionedBuilder) | [`PartitionedSender`](generic::PartitionedSender) |
-//! | share records among workers | `node.worker(name)` | [`WorkerBuilder`](generic::WorkerBuilder) | [`Worker`](generic::Worker), [`Job`](generic::Job), [`Stopper`] |
-//! | wait for a worker's result | `sender.call(job)` | | [`Call`] |
-//! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`] | [`Typed`], [`TypedJob`] |
+//! | share records among workers | `node.worker(name)` | [`WorkerBuilder`](generic::WorkerBuilder) | [`Worker`](generic::Worker), [`Job`](generic::Job), [`Stopper`](workers::Stopper) |
+//! | wait for a worker's result | `sender.call(job)` | | [`Call`](netchan_node::api::sender::Call) |
+//! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`](typed::TypedBuilder) | [`Typed`](typed::Typed), [`TypedJob`](typed::TypedJob) |
 //! | copy channels to a hub | `node.push(pattern, to)` | [`PushBuilder`](generic::PushBuilder) | |
 //! | list and message a cluster's nodes | `node.members()` | | [`Members`](generic::Members) |
 //!
 //! A sender takes bytes, or a [`NewRecord`] with a key and headers. A receiver begins at a [`Start`], returns each [`Record`], and has a
 //! [`Position`] from which a later run can resume. Every [`Error`] has an [`ErrorKind`], and says whether to retry.
+//!
+//! This page lists the types that most programs need. The [modules](#modules) have the others by topic, and tell similar names apart.
+//! Every name can also be imported from the root: `netchan::Worker` is `netchan::workers::Worker`.
 //!
 //! # Runtimes and `Rt::Output`
 //!
@@ -64,11 +67,12 @@
 //! | `netchan::blocking::Node` | plain threads | `T` itself | `node.info("orders")?` |
 //!
 //! So read `fn open(self) -> Rt::Output<Result<Rt::Sender, Error>>` as `async fn open(self) -> Result<Sender, Error>`. These futures
-//! are `Send` and borrow nothing, so they can be spawned. One program can use several runtimes.
+//! are `Send` and borrow nothing, so they can be spawned. One program can use several runtimes. The handles in the modules by topic are
+//! those for tokio, while `smol` and `blocking` each have all names side by side.
 //!
 //! # Durability
 //!
-//! A record is *queued* when [`Sender::send`] is ready: its order is fixed. It is *written* when it survives a crash of the
+//! A record is *queued* when [`Sender::send`](netchan_node::Sender::send) is ready: its order is fixed. It is *written* when it survives a crash of the
 //! process, and *durable* when it survives a power failure. The channel's [`Durability`] says when receivers see it: by
 //! default, when it is durable.
 //!
@@ -76,7 +80,7 @@
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `tokio` (default) | the items of this page, with `async` methods on tokio |
+//! | `tokio` (default) | the handles of this page and its modules by topic, with `async` methods on tokio |
 //! | `smol` | the module `smol`, the same on smol |
 //! | `blocking` | the module `blocking`, the same on plain threads: each call blocks until it is done |
 //! | `postcard` (default), `json`, `messagepack`, `cbor` | codecs of typed values, and serde for [`Position`] |
@@ -84,6 +88,7 @@
 //! | `lan` (default) | finding the nodes of the local network |
 //! | `bucket`, `bucket-google`, `bucket-azure` | the module `bucket`: a copy of the data directory in S3 or a folder; at Google; at Azure |
 #![forbid(unsafe_code)]
+#![allow(rustdoc::redundant_explicit_links, reason = "without tokio, the short names are not in scope")]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(not(any(feature = "tokio", feature = "smol", feature = "blocking")))]
@@ -91,6 +96,23 @@ compile_error!(
     "netchan needs a runtime: enable its feature `tokio` (on by default), `smol`, or `blocking` for plain threads"
 );
 
+// `use netchan::*` imports these names, and they would hide crates. So none may be that of a well-known crate, such as `time` or `config`.
+pub mod admin;
+pub mod channels;
+pub mod cluster;
+pub mod errors;
+pub mod filters;
+pub mod nodes;
+pub mod patterns;
+pub mod receiving;
+pub mod sending;
+pub mod typed;
+pub mod workers;
+
+#[doc(inline)]
+pub use netchan_node::api::prelude::{
+    Durability, Error, ErrorKind, NewRecord, Offset, Position, Record, Start,
+};
 #[doc(hidden)]
 pub use netchan_node::api::{files, gateway, lane};
 #[cfg(feature = "smol")]
@@ -99,8 +121,14 @@ pub use netchan_smol as smol;
 pub use netchan_std as blocking;
 #[cfg(feature = "bucket")]
 pub use netchan_store_bucket as bucket;
+// The other names have their pages in the modules, which `.ci/house` checks. Hiding them here hides nothing from `.ci/semver`, which
+// checks each in the crate that defines it.
 #[cfg(feature = "tokio")]
+#[doc(hidden)]
 pub use netchan_tokio::*;
+#[cfg(feature = "tokio")]
+#[doc(inline)]
+pub use netchan_tokio::{Node, NodeBuilder, Receiver, ReceiverBuilder, Sender, SenderBuilder, Sent};
 
 /// The handles for any runtime `Rt`, with their descriptions and examples.
 ///
