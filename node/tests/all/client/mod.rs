@@ -3,7 +3,9 @@
 mod appends;
 mod cursors;
 mod end_to_end;
+mod far_members;
 mod late_start;
+mod losses;
 mod merge;
 mod pattern_cursors;
 mod pattern_frames;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
 
-use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
+use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::limits::{BACKOFF_MAX, MAX_LINK_LOGS, MAX_MATCHES};
 use netchan_proto::wire::{StreamId, Watch, Watched};
-use netchan_proto::{ChannelName, ErrorCode, Holder, Instant, LogId, NodeId, Side};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Side};
 
 use super::log_worker::LogWorker;
 use super::selection::Selection;
@@ -16,10 +16,10 @@ use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::holders::Listed;
 use crate::client::jobs::stream::StreamEnd;
 use crate::client::jobs::{Role, WORK_BUDGET};
-use crate::client::reconnect::{Passed, Reconnect};
+use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
-use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// The pause between two attempts to connect. It does not grow, so that all workers reach a node that returns at about the same time.
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
@@ -47,7 +47,6 @@ pub(crate) struct Link {
     workers: Vec<LogWorker>,
     /// Logs whose stream has ended, and why; `None` if the connection was lost.
     pub(super) released: Vec<(LogWorker, Option<StreamEnd>)>,
-    retry_at: Option<Instant>,
     is_lost: bool,
     has_had_logs: bool,
     failure: Option<Error>,
@@ -76,7 +75,6 @@ impl Link {
             announced: VecDeque::new(),
             workers: Vec::new(),
             released: Vec::new(),
-            retry_at: None,
             is_lost: false,
             has_had_logs: false,
             failure: None,
@@ -85,7 +83,8 @@ impl Link {
 
     /// The node is one of all members, and is listed like this now.
     pub(crate) fn set_member(&mut self, listed: &Listed) {
-        (self.member, self.retry_at) = (Some(listed.clone()), None);
+        self.member = Some(listed.clone());
+        self.reconnect.retry_now();
     }
 
     /// Whether to take on the channels that are created from now on.
@@ -98,7 +97,7 @@ impl Link {
     }
 
     /// Returns true if jobs may be missed without this node. Most members without a data directory serve none, and no follower does.
-    pub(crate) fn may_have_logs(&self) -> bool {
+    pub(super) fn may_have_logs(&self) -> bool {
         let is_temporary = self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary());
         self.has_had_logs || !(is_temporary || self.reconnect.is_to_follower())
     }
@@ -124,7 +123,7 @@ impl Link {
     }
 
     /// The error that has ended it.
-    pub(crate) fn failure(&self) -> Option<&Error> {
+    pub(super) fn failure(&self) -> Option<&Error> {
         self.failure.as_ref()
     }
 
@@ -141,36 +140,8 @@ impl Link {
         }
     }
 
-    fn holder(&self) -> Option<Holder> {
+    pub(super) fn holder(&self) -> Option<Holder> {
         self.member.as_ref().map(|member| member.holder.clone())
-    }
-
-    fn on_frame(&mut self, frame: Frame, now: Instant) {
-        match frame {
-            Frame::Ready(peer) => self.on_ready(peer.node, now),
-            Frame::Watched(id, watched) => self.on_watched(id, watched),
-            Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
-                let why = Error::refusal(error.code, error.at, &error.text, &self.selection);
-                if error.retryable || error.code.is_retryable() {
-                    self.release_all(&why);
-                    self.reconnect.restart(why, now);
-                } else {
-                    self.fail(why);
-                }
-            }
-            frame => {
-                let Some(index) = self.workers.iter().position(|it| it.owns(&frame)) else { return };
-                match self.workers[index].on_frame(frame, &self.events, now) {
-                    Ok(()) => {}
-                    Err(StreamEnd::Protocol(wrong)) => {
-                        let Some(connection) = self.reconnect.connection() else { return };
-                        let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
-                        self.on_failure(&error, now);
-                    }
-                    Err(end) => self.release(index, end),
-                }
-            }
-        }
     }
 
     fn on_ready(&mut self, peer: NodeId, now: Instant) {
@@ -244,20 +215,62 @@ impl Link {
         }
     }
 
-    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let why = connection_error(error, &self.selection);
-        if is_final(error) {
-            return self.fail(why);
-        }
-        self.release_all(&why);
-        self.reconnect.fail(why, now);
-    }
-
     /// Ends it, and releases its logs.
-    pub(crate) fn fail(&mut self, why: Error) {
+    pub(super) fn fail(&mut self, why: Error) {
         self.release_all(&why);
         self.reconnect.finish();
         self.failure.get_or_insert(why);
+    }
+}
+
+impl Client for Link {
+    fn reconnect(&mut self) -> &mut Reconnect {
+        &mut self.reconnect
+    }
+
+    fn on_frame(&mut self, frame: Frame, now: Instant) {
+        match frame {
+            Frame::Ready(peer) => self.on_ready(peer.node, now),
+            Frame::Watched(id, watched) => self.on_watched(id, watched),
+            Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
+                let why = Error::refusal(error.code, error.at, &error.text, &self.selection);
+                if error.retryable || error.code.is_retryable() {
+                    self.release_all(&why);
+                    self.reconnect.restart(why, now);
+                } else {
+                    self.fail(why);
+                }
+            }
+            frame => {
+                let Some(index) = self.workers.iter().position(|it| it.owns(&frame)) else { return };
+                match self.workers[index].on_frame(frame, &self.events, now) {
+                    Ok(()) => {}
+                    Err(StreamEnd::Protocol(wrong)) => self.peer_broke_protocol(&wrong, now),
+                    Err(end) => self.release(index, end),
+                }
+            }
+        }
+    }
+
+    fn on_interrupted(&mut self, loss: &Loss, _: Instant) {
+        self.release_all(&loss.to_error(&self.selection));
+    }
+
+    fn on_retry(&mut self, loss: &Loss, _: Duration, now: Instant) {
+        let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
+        let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
+        self.reconnect.retry_at(now.plus(retry_in));
+        if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
+            let why = loss.to_error(&self.selection);
+            self.events.push(match self.holder() {
+                Some(holder) => Event::HolderLost { holder, why },
+                None => Event::Lost { why, retry_in },
+            });
+        }
+    }
+
+    fn on_end(&mut self, loss: &Loss) {
+        self.fail(loss.to_error(&self.selection));
     }
 }
 
@@ -267,16 +280,7 @@ impl Machine for Link {
     }
 
     fn work(&mut self, now: Instant, waker: &Waker) {
-        for left in (0..WORK_BUDGET).rev() {
-            match self.reconnect.poll_frame(now) {
-                Some(Ok(frame)) => self.on_frame(frame, now),
-                Some(Err(error)) => self.on_failure(&error, now),
-                None => break,
-            }
-            if left == 0 {
-                waker.wake_by_ref();
-            }
-        }
+        self.take_frames(WORK_BUDGET, now, waker);
         for index in (0..self.workers.len()).rev() {
             let LogWorker { stream, gathering, .. } = &mut self.workers[index];
             if let (Some(gathering), Some(connection)) = (gathering, self.reconnect.connection()) {
@@ -294,36 +298,15 @@ impl Machine for Link {
         let streams = self.workers.iter().filter_map(|worker| worker.stream.deadline());
         let counts = self.workers.iter().enumerate();
         let counts = counts.filter_map(|(index, worker)| worker.gathering.as_ref()?.deadline(index == 0));
-        streams.chain(counts).chain(self.reconnect.deadline()).chain(self.retry_at).min()
+        streams.chain(counts).chain(self.reconnect.deadline()).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.retry_at.take_if(|at| *at <= now);
-        match self.reconnect.check_deadline(now) {
-            Passed::Nothing => {}
-            Passed::Silent(error) => self.on_failure(&error, now),
-            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => self.fail(self.reconnect.given_up(&self.selection)),
-        }
+        self.check_connection(now);
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        let error = why.to_error(&self.selection);
-        if why.is_final() {
-            return self.fail(error);
-        }
-        self.release_all(&error);
-        self.reconnect.mark_progress();
-        let Some((why, _)) = self.reconnect.lost(error, now) else { return };
-        let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
-        let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
-        self.retry_at = Some(now.plus(retry_in));
-        if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
-            self.events.push(match self.holder() {
-                Some(holder) => Event::HolderLost { holder, why },
-                None => Event::Lost { why, retry_in },
-            });
-        }
+        self.connection_lost(why, now);
     }
 
     fn is_over(&self) -> bool {
@@ -333,7 +316,7 @@ impl Machine for Link {
 
 impl ConnectingMachine for Link {
     fn wants_connect(&self, now: Instant) -> bool {
-        self.retry_at.is_none() && self.reconnect.wants_connect(now)
+        self.reconnect.wants_connect(now)
     }
 
     fn connecting(&mut self, now: Instant) {
@@ -375,6 +358,23 @@ mod tests {
             offered: announced.iter().map(|log| (*log, name())).collect(),
             announced,
             ..link
+        }
+    }
+
+    #[test]
+    fn a_stopped_member_is_given_up_after_two_seconds_of_refusals_but_not_within_an_attempt() {
+        let at = |seconds| Instant(0).plus(Duration::from_secs(seconds));
+        let listed = Listed::new(Holder::new(NodeId([7; 16]), "far"), false, Vec::new());
+        for refuses in [true, false] {
+            let mut link = Link { peer: None, ..link(NodeId::NONE, 0) };
+            link.reconnect.give_up_after(listed.patience(), at(0));
+            link.reconnect.finish_attempts();
+            link.set_member(&listed);
+            if refuses {
+                link.disconnected(DisconnectReason::Io("refused".into()), at(0));
+            }
+            link.handle_timeout(at(if refuses { 2 } else { 4 }));
+            assert_eq!(link.is_over(), refuses);
         }
     }
 
