@@ -10,7 +10,7 @@ use super::plan::{JOBS, Memory, NOWHERE, Role, SPARES, TWINS};
 use super::{Cluster, State};
 use crate::life::coverage::{chance, options};
 use crate::life::{SECOND, pause};
-use crate::runtime::{Sim, now, random, sleep, timeout};
+use crate::runtime::{Sim, note, now, random, sleep, timeout};
 
 /// Each job takes two round trips, so a worker on a long line would fall behind with fewer.
 const JOBS_AT_ONCE: usize = 12;
@@ -45,6 +45,7 @@ impl Player {
                 self.wait_for_input().await;
             }
             (self.since, self.has_log) = (now(), false);
+            note(&format!("{:?} opens a handle", self.cluster.plan.roles[self.index]));
             if let Err(error) = self.play(role).await {
                 self.cluster.state().failed(&self.cluster.plan, self.index, self.since, self.has_log, &error);
             }
