@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+mod all_far_members;
 mod far_members;
 mod fleet;
 mod patterns;
