@@ -185,7 +185,7 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         let wanted = ByName {
             if_missing: match (options.wait, options.follow) {
                 (false, _) => IfMissing::Fails,
-                (true, false) => IfMissing::Stays,
+                (true, false) => IfMissing::Waits,
                 (true, true) => IfMissing::Searches,
             },
             looks_first: options.cursor.is_some() || log.is_some(),

@@ -44,6 +44,8 @@ impl Members {
         {
             self.me = me.clone();
             self.incarnation = 0;
+            // Members that took this node for failed have forgotten its questions, and would not tell it of new channels.
+            self.directory.refresh_soon(now);
         }
         while let Some(notification) = self.swim.notification() {
             match notification {

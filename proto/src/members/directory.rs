@@ -80,6 +80,10 @@ impl Directory {
         (!self.wanted.is_empty()).then_some(self.refresh)
     }
 
+    pub(super) fn refresh_soon(&mut self, now: Instant) {
+        self.refresh = self.refresh.min(now);
+    }
+
     pub(super) fn refreshed(&mut self, now: Instant) {
         self.refresh = now.plus(ANSWER_LIFETIME / 2);
     }

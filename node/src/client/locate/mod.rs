@@ -101,7 +101,7 @@ impl ByName {
     pub(crate) fn new(name: ChannelName) -> ByName {
         ByName {
             name,
-            if_missing: IfMissing::Stays,
+            if_missing: IfMissing::Waits,
             is_pattern: false,
             looks_first: true,
             log: None,
@@ -125,8 +125,8 @@ impl ByName {
 pub(crate) enum IfMissing {
     /// It ends with an error.
     Fails,
-    /// It stays with this machine's node. Without one, it looks again.
-    Stays,
+    /// It waits for the channel too, but ends if the cluster cannot be asked at its start.
+    Waits,
     /// It looks for the channel until a node has it.
     Searches,
 }

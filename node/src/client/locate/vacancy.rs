@@ -93,6 +93,8 @@ impl Vacancy {
                     }
                 },
                 State::Asking(inquiry) => match ready!(inquiry.poll(cx)) {
+                    // The channel has gone since the choice. A sender creates one only on its own machine.
+                    Ok(holding) if holding.is_missing && holding.partitions.is_none() => list(),
                     Ok(holding) => return Poll::Ready(Ok(Some(holding))),
                     // It may be an owner that has just failed.
                     Err(error) => {

@@ -23,7 +23,7 @@ use netchan_proto::{Holder, Instant};
 use super::exchange::Call;
 use super::inquiry::{Inquiry, Interview, Survey};
 use super::search::{Bound, FIRST_PAUSE, IDLE_PAUSE, LONGEST_PAUSE, REMOTE_PAUSE, Search};
-use super::{Listing, Locator, Peer, Place, Step, Task, reachable};
+use super::{IfMissing, Listing, Locator, Peer, Place, Step, Task, reachable};
 use crate::event::Event;
 
 /// The longest pause between two looks for namesakes. They only cause a warning, so it may come late.
@@ -109,8 +109,9 @@ impl Wait {
             *self = match self {
                 // A member has said that it has the channel, so the client will mostly have opened it after the pause.
                 Wait::Start if *place != Place::Here => Wait::Pausing(now.plus(REMOTE_PAUSE)),
-                Wait::Start if locator.wanted.searches() => Wait::CheckingHere(Call::serves(&name)),
-                Wait::Start => break,
+                // Its node tells it at once if there is no such channel, and then it ends.
+                Wait::Start if locator.wanted.if_missing == IfMissing::Fails => break,
+                Wait::Start => Wait::CheckingHere(Call::serves(&name)),
                 Wait::CheckingHere(here) => match ready!(here.poll_yes(cx)) {
                     true => break,
                     false => search(),

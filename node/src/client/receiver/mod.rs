@@ -13,7 +13,7 @@ use std::time::Duration;
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, CursorName, Instant, Offset, Position, Positions, Side, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, NodeId, Offset, Position, Positions, Side, Start};
 
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
@@ -39,6 +39,8 @@ pub struct ReceiverCore {
     subscription: ChannelSubscription,
     events: Events,
     chosen: ChosenLog,
+    /// The node of the last connection that it has used.
+    peer: Option<NodeId>,
 }
 
 impl ReceiverCore {
@@ -57,6 +59,7 @@ impl ReceiverCore {
     ) -> ReceiverCore {
         ReceiverCore {
             chosen,
+            peer: None,
             reconnect: Reconnect::new(node, Roles::RECEIVES.and(Roles::TELLS)).giving_up(options.give_up),
             subscription: ChannelSubscription::new(options, events.clone()),
             events,
@@ -216,6 +219,10 @@ impl Client for ReceiverCore {
             Frame::Ready(peer) => {
                 if let Err(why) = self.chosen.check_peer(peer.node, self.name()) {
                     return self.reconnect.restart(why, now);
+                }
+                // The cursor that it took while it waited is on that node, and this one would not know it.
+                if self.peer.replace(peer.node).is_some_and(|last| last != peer.node) {
+                    self.subscription.leave_cursor();
                 }
                 self.events.push(Event::Connected { node: peer.node });
                 self.subscription.begin(&mut self.reconnect);

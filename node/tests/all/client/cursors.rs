@@ -241,6 +241,14 @@ fn a_receiver_that_waited_at_another_node_goes_on_where_it_was() {
     assert_eq!(stands(&node), Some(7));
 }
 
+#[test]
+fn a_receiver_that_has_lost_the_node_at_which_it_waited_takes_the_cursor_of_the_next() {
+    let (mut a, mut wire) = (CursorReceiver::cursor(Start::Earliest), Wire::new());
+    assert_eq!(a.take(&mut wire, &mut ServedNode::new(TestNode::new()), 1), []);
+    a.disconnected(DisconnectReason::Eof, wire.now);
+    assert_eq!(a.take(&mut wire, &mut ServedNode::new(filled(10, false)), 3), records(0..3));
+}
+
 /// NC-CUR-020: the earlier receiver gets an error, and neither commits nor receives any more.
 #[test]
 fn the_last_receiver_to_take_a_cursor_has_it() {

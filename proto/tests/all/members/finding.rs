@@ -81,6 +81,22 @@ fn a_channel_that_is_created_later_is_told_at_once() {
     assert_eq!(found(&net).last(), Some(&Event::Lost { name: log, node: id(3) }));
 }
 
+/// NC-MEM-061
+#[test]
+fn a_member_that_was_taken_for_failed_asks_again_when_it_learns_of_that() {
+    let mut net = Net::of(1..=3);
+    let (log, now) = (name("my_log"), net.now);
+    net.node(1).look_up(now, &log).unwrap();
+    net.run(SECOND);
+    // It is paused, so it does not take the others for failed, and they do not join it anew.
+    let paused = net.nodes.remove(&address(1)).unwrap();
+    net.run(SECOND * 10);
+    assert_eq!(net.node(3).members().count(), 1);
+    net.nodes.insert(address(1), paused);
+    run_with(&mut net, 3, std::slice::from_ref(&log), SECOND * 8);
+    assert_eq!(net.node(1).holders(&log).collect::<Vec<_>>(), [id(3)]);
+}
+
 /// NC-MEM-063
 #[test]
 fn an_answer_is_dropped_with_its_node_or_after_its_lifetime() {

@@ -3,7 +3,7 @@
 use super::*;
 
 fn sender() -> Locator {
-    locator(|wanted| (wanted.if_missing, wanted.cursor) = (IfMissing::Stays, cursor()))
+    locator(|wanted| (wanted.if_missing, wanted.cursor) = (IfMissing::Waits, cursor()))
 }
 
 /// The member that is chosen, or 0 if this machine has the channel or is to create it.
@@ -41,6 +41,20 @@ fn a_sender_creates_no_second_channel_beside_distant_holders_and_chooses_as_work
     let mut world = World::member(3).holding(&[2, 3]).far(3000);
     world.nodes[3].cursor = Some(1);
     assert_eq!(choose(&mut world), Ok(3));
+}
+
+#[test]
+fn a_sender_creates_no_channel_on_a_member_that_is_wrongly_listed_with_it() {
+    let mut world = World::member(2);
+    world.nodes[1].is_listed_holder = Some(true);
+    assert_eq!(choose(&mut world), Ok(0));
+
+    // The list is that of before a stranger took the holder's address.
+    let mut locator = sender();
+    let mut listing = Listing::new(None, Some(&name()));
+    locator.found = world.run(|cx| listing.poll(cx)).unwrap();
+    world.nodes[1].id = id(9);
+    assert_fails(choose_with(&mut world, &mut locator), false, "another node has taken the address");
 }
 
 #[test]

@@ -23,15 +23,18 @@ fn with_events() -> (Locator, Events) {
     (locator(|wanted| wanted.events = Some(events.clone())), events)
 }
 
+// NC-MEM-075
 #[test]
 fn a_client_that_waits_here_moves_to_a_member_that_gets_the_channel() {
-    let (mut world, mut locator) = (World::member(2), waiting());
-    assert_eq!(
-        connect_and_watch(&mut world, &mut locator, |world| world.nodes[2].log = Some(log(1))),
-        Some(true)
-    );
-    world.asked.clear();
-    assert_eq!((world.connect(&mut locator), world.asked.len()), (Ok(2), 1));
+    for if_missing in [IfMissing::Searches, IfMissing::Waits] {
+        let (mut world, mut locator) = (World::member(2), locator(|wanted| wanted.if_missing = if_missing));
+        assert_eq!(
+            connect_and_watch(&mut world, &mut locator, |world| world.nodes[2].log = Some(log(1))),
+            Some(true)
+        );
+        world.asked.clear();
+        assert_eq!((world.connect(&mut locator), world.asked.len()), (Ok(2), 1));
+    }
 }
 
 #[test]
