@@ -242,10 +242,6 @@ impl Step<'_> {
         near.max(self.exchange.round_trip.unwrap_or_default() * SILENT_TRIPS)
     }
 
-    pub(super) fn has_measured(&self) -> bool {
-        self.exchange.round_trip.is_some()
-    }
-
     /// The files as they were last read in this search.
     pub(super) fn files(&self) -> &Files {
         &self.exchange.files

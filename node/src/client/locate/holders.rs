@@ -1,10 +1,10 @@
 //! Lists the members that have a channel. Once one is found, the others get time to answer too, so that all who ask find the same ones.
 //!
 //! ```text
-//!   Looking --a holder, in time--------------> Counting --> Pausing <--> LookingAgain
-//!      |  \--a holder, late--> Measuring ----------^           |              |
-//!      v                                                       v              v
-//!   nobody                                     all members have answered, or their time is over
+//!   Looking --a holder--> Counting --> Pausing <--> LookingAgain
+//!      |                     |                           |
+//!      v                     v                           v
+//!   nobody          all members have answered, or their time is over
 //! ```
 
 use std::task::{Poll, ready};
@@ -13,9 +13,8 @@ use std::time::Duration;
 use netchan_proto::wire::MemberInfo;
 use netchan_proto::{ChannelName, Instant};
 
-use super::inquiry::{Interview, Survey};
 use super::listing::List;
-use super::{Listing, Step, Task, reachable};
+use super::{Listing, Step, Task};
 use crate::target::Remote;
 
 /// How long near members get to answer that they have a channel. Those that lack it say nothing. It covers one datagram that has to be
@@ -23,8 +22,6 @@ use crate::target::Remote;
 pub(crate) const ANSWER_TIME: Duration = Duration::from_millis(300);
 /// The first pause between two looks at their answers. Most answers of a local network come within it.
 const ANSWER_PAUSE: Duration = Duration::from_millis(20);
-/// The members whose distance is measured. More would cost a connection each, and seldom find one that is further away.
-pub(super) const MAX_MEASURED: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Holders {
@@ -42,7 +39,6 @@ pub(crate) struct Holders {
 #[derive(Debug)]
 enum State {
     Looking(Listing),
-    Measuring(Survey<Interview>),
     Counting(Listing),
     Pausing(Instant),
     LookingAgain(Listing),
@@ -57,11 +53,6 @@ impl Holders {
 
     fn is_time_over(&self, cx: &Step<'_>) -> bool {
         self.asked_at.is_some_and(|at| cx.now.since(at) >= cx.silence(ANSWER_TIME))
-    }
-
-    /// Only the number of members can show before their time is over that none will answer any more.
-    fn count(&self, cx: &Step<'_>) -> Option<State> {
-        (!self.is_time_over(cx)).then(|| State::Counting(Listing::new(self.remote.clone(), None)))
     }
 
     fn pause(&mut self, cx: &Step<'_>) -> Option<State> {
@@ -81,20 +72,10 @@ impl Task for Holders {
                 State::Looking(listing) => {
                     self.found = ready!(listing.poll(cx))?;
                     self.asked_at.get_or_insert(cx.now);
-                    if self.found.is_empty() {
-                        // The caller decides how long to look for a first holder.
-                        None
-                    } else if self.is_time_over(cx) && !cx.has_measured() {
-                        // Either the channel is new, or its holder is far away, and then the answers of others are still coming.
-                        Some(State::Measuring(measure(&reachable(self.found.clone()), &self.channel)))
-                    } else {
-                        self.count(cx)
-                    }
-                }
-                State::Measuring(survey) => {
-                    ready!(cx.limited(ANSWER_TIME, |cx| survey.poll(cx)));
-                    // Measuring a distant member takes as long as the others need, so one more look finds them.
-                    (cx.silence(ANSWER_TIME) > ANSWER_TIME).then_some(State::Pausing(cx.now))
+                    // The caller decides how long to look for a first holder. Once there is one, only the number of members can show
+                    // before their time is over that none will answer any more.
+                    (!self.found.is_empty() && !self.is_time_over(cx))
+                        .then(|| State::Counting(Listing::new(self.remote.clone(), None)))
                 }
                 State::Counting(listing) => {
                     // Without a count, the time alone ends the wait.
@@ -116,11 +97,6 @@ impl Task for Holders {
             self.state = next;
         }
     }
-}
-
-/// Asks some of the `members` for the channel. Their answers show the exchange how far away they are.
-pub(super) fn measure(members: &[MemberInfo], channel: &ChannelName) -> Survey<Interview> {
-    Survey::new(members.iter().take(MAX_MEASURED).map(|member| Interview::new(member, channel.clone(), None)))
 }
 
 fn running(members: &[MemberInfo]) -> usize {

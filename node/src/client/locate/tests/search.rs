@@ -52,6 +52,30 @@ fn distant_holders_that_answer_one_after_another_are_all_found() {
 }
 
 #[test]
+fn a_near_holder_does_not_hide_a_distant_one() {
+    for (members, mut client) in [(3, locator(|_| {})), (3, waiting()), (12, waiting())] {
+        let mut world = World::member(members).holding(&[1, 2]);
+        world.nodes[1].answer_time = 500;
+        assert_eq!(world.connect(&mut client), Ok(1));
+    }
+}
+
+#[test]
+fn a_holder_is_taken_although_the_last_list_has_failed() {
+    let mut world = World::guest(2).holding(&[2]);
+    world.nodes[2].answer_time = 310;
+    world.after(1, |world| world.nodes[0].lists_all = false);
+    assert_eq!(world.connect(&mut locator(|_| {})), Ok(2));
+}
+
+#[test]
+fn after_a_long_wait_no_member_is_asked_directly() {
+    let mut world = World::member(2);
+    world.after(5000, |world| world.nodes[2].log = Some(log(1)));
+    assert_eq!((search_on(&mut world), world.requests_to(1)), (Some(vec![2]), 0));
+}
+
+#[test]
 fn a_holder_that_answers_a_direct_question_is_taken_although_it_is_not_listed() {
     let mut world = World::member(3).holding(&[2]);
     world.nodes[2].is_listed_holder = Some(false);

@@ -70,6 +70,8 @@ pub(super) struct Node {
     pub(super) bucket: Option<&'static str>,
     pub(super) has_partitions: bool,
     pub(super) hides_id: bool,
+    /// If not, it lists only holders.
+    pub(super) lists_all: bool,
 }
 
 type Change = Box<dyn FnOnce(&mut World)>;
@@ -103,6 +105,7 @@ impl World {
             bucket: None,
             has_partitions: false,
             hides_id: false,
+            lists_all: true,
         };
         let (has_storage, has_data_dir, has_store, is_member) = (true, true, true, true);
         World {
@@ -264,6 +267,9 @@ impl World {
     fn list(&mut self, asked: usize, channel: Option<&ChannelName>) -> Result<Vec<MemberInfo>, Error> {
         let cluster =
             Some(self.nodes[asked].cluster.ok_or(Error::new(ErrorKind::Unsupported, "no cluster"))?);
+        if channel.is_none() && !self.nodes[asked].lists_all {
+            return Err(Error::new(ErrorKind::Busy, "not now"));
+        }
         let waited = channel.map(|_| self.now - *self.first_look_up.get_or_insert(self.now));
         let is_listed = |(number, node): &(usize, &Node)| {
             let is_holder = node.is_listed_holder.unwrap_or(node.log.is_some());
