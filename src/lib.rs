@@ -46,6 +46,7 @@
 //! | wait for a worker's result | `sender.call(job)` | | [`Call`](netchan_node::api::sender::Call) |
 //! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`](typed::TypedBuilder) | [`Typed`](typed::Typed), [`TypedJob`](typed::TypedJob) |
 //! | copy channels to a hub | `node.push(pattern, to)` | [`PushBuilder`](generic::PushBuilder) | |
+//! | find a channel by its name alone | `.join(nodes)` or `.find_through(nodes)`, then any handle, or `node.locate(name)` | | [`Located`](cluster::Located) |
 //! | list and message a cluster's nodes | `node.members()` | | [`Members`](generic::Members) |
 //!
 //! A sender takes bytes, or a [`NewRecord`] with a key and headers. A receiver begins at a [`Start`], returns each [`Record`], and has a

@@ -8,6 +8,7 @@ use netchan_proto::wire::{List, ListMembers, MemberInfo, NamePrefix, Reply, Requ
 use netchan_proto::{ChannelName, LogInfo, NodeId};
 
 use crate::client::jobs::{Closing, JobClient, Role};
+use crate::client::locate::{Peer, Reached};
 use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page, only_reads};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
@@ -68,15 +69,15 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Some(Ok(pages))
     }
 
-    /// Sends a request to `remote`. Returns the replies, and the address at which it was reached: its name may stand for others
-    /// too.
-    async fn request_at(
+    /// Tries a request once. Returns the replies, and the node with the address at which it was reached: it may have others too.
+    pub(super) async fn request_once(
         self: Arc<Self>,
         request: Request,
-        remote: Remote,
-    ) -> Result<(Vec<Reply>, Option<SocketAddr>), Error> {
-        let (to, reached) = (remote.to_string(), Arc::new(Mutex::new(None)));
-        let (mut connect, address) = (self.target_connector(Some(remote))?, Arc::clone(&reached));
+        peer: Peer,
+    ) -> Result<(Option<Reached>, Result<Vec<Reply>, Error>), Error> {
+        let (request, reached) =
+            (PendingRequest::new(&self.node(), request, peer.to_string()), Arc::new(Mutex::new(None)));
+        let (mut connect, address, mut node) = (self.connector_to(peer)?, Arc::clone(&reached), None);
         let connector: Connector<Rt::Stream> = Box::new(move || {
             let (connecting, address) = (connect(), Arc::clone(&address));
             Box::pin(async move {
@@ -85,10 +86,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Ok(connected)
             })
         });
-        let request = PendingRequest::new(&self.node(), request, to);
-        let replies = drive(self, request, connector, PendingRequest::take_replies).await?;
+        let replies = drive(self, request, connector, |request| {
+            node = node.or_else(|| Some(request.connection()?.peer()?.node));
+            request.take_replies()
+        });
+        let replies = replies.await;
         let address = *lock(&reached);
-        Ok((replies, address))
+        Ok((node.map(|node| Reached { node, address }), replies))
     }
 
     /// The nodes as `remote` or this machine's node knows them, and the address at which `remote` was reached.
@@ -109,7 +113,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
         }
         let (pages, replied) = match remote {
-            Some(remote) => self.request_at(Request::Members(asked), remote).await?,
+            Some(remote) => {
+                let (reached, pages) =
+                    self.request_once(Request::Members(asked), Peer::Named(remote)).await?;
+                (pages?, reached.and_then(|reached| reached.address))
+            }
             None => (self.request(Request::Members(asked), None).await?, None),
         };
         for page in pages {

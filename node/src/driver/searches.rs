@@ -9,12 +9,9 @@ use netchan_proto::wire::{MemberInfo, Request};
 use netchan_store::ClusterFile;
 
 use crate::client::locate::{Exchange, Facts, Files, Holders, Listing, Peer, Question, Response, Step, Task};
-use crate::client::request::PendingRequest;
-use crate::driver::client_driver::drive;
 use crate::driver::silence::poll_heard;
 use crate::driver::{BoxFuture, Connector, NodeRuntime, Runtime, Timer};
 use crate::error::Error;
-use crate::machine::Machine;
 use crate::target::Remote;
 use crate::wake::lock;
 
@@ -87,12 +84,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     async fn answer(self: Arc<Self>, question: Question) -> Result<Response, Error> {
-        let node = self.node();
         let (peer, request) = match question {
             Question::Request(peer, request) => (peer, request),
             Question::Here(request) => return Ok(Response::Replies(None, self.request(request, None).await)),
             Question::Has(name) => return self.has_channel(&name).await.map(Response::Has),
-            Question::Serves(name) => match node.store() {
+            Question::Serves(name) => match self.node().store() {
                 Some(store) => return Ok(Response::Has(store.has_channel(&name))),
                 None => (Peer::Here, Request::Stat(name)),
             },
@@ -111,14 +107,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 return Rt::spawn_blocking(read).await.map(Response::Files);
             }
         };
-        let (request, mut id) = (PendingRequest::new(&node, request, peer.to_string()), None);
-        let connector = self.connector_to(peer)?;
-        let replies = drive(self, request, connector, |request| {
-            id = id.or_else(|| Some(request.connection()?.peer()?.node));
-            request.take_replies()
-        });
-        let replies = replies.await;
-        Ok(Response::Replies(id, replies))
+        self.request_once(request, peer).await.map(|(reached, replies)| Response::Replies(reached, replies))
     }
 
     pub(super) fn connector_to(self: &Arc<Self>, peer: Peer) -> Result<Connector<Rt::Stream>, Error> {

@@ -31,6 +31,8 @@ pub(crate) struct Holding {
     /// The node that answered, which may not be the one that is listed with these addresses.
     pub(crate) node: NodeId,
     pub(crate) addresses: Vec<SocketAddr>,
+    /// The one of them that has answered. The first may be only a port for datagrams, or out of this machine's reach.
+    pub(crate) reached_at: Option<SocketAddr>,
     /// Its log, or that of the first partition. `None` if there is none, or the node does not say.
     pub(crate) log: Option<LogId>,
     /// The node has said that there is no such log.
@@ -43,7 +45,15 @@ pub(crate) struct Holding {
 impl Holding {
     /// That of a node that has told nothing.
     pub(crate) fn unknown(node: NodeId, addresses: Vec<SocketAddr>) -> Holding {
-        Holding { node, addresses, log: None, is_missing: false, partitions: None, cursor: None }
+        Holding {
+            node,
+            addresses,
+            reached_at: None,
+            log: None,
+            is_missing: false,
+            partitions: None,
+            cursor: None,
+        }
     }
 
     pub(crate) fn place(&self) -> Place {

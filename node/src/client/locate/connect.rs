@@ -43,7 +43,7 @@ enum State {
     Start,
     Moving(Move),
     Starting(Place, Box<Inquiry>),
-    First(FirstPlace),
+    First(Box<FirstPlace>),
     Arriving(Place),
     Learning(Place, Box<Inquiry>),
 }
@@ -135,7 +135,7 @@ impl State {
                 };
                 locator.patience = Some(patience);
                 let bound = if locator.wanted.searches() { Bound::At } else { Bound::Verdict };
-                State::First(FirstPlace::new(locator, bound(cx.now.plus(patience))))
+                State::First(Box::new(FirstPlace::new(locator, bound(cx.now.plus(patience)))))
             }
         }
     }

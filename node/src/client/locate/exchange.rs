@@ -14,7 +14,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use netchan_proto::wire::{MemberInfo, Reply, Request};
 use netchan_proto::{ChannelName, Instant, NodeId};
 
 use super::facts::{Facts, Files};
-use super::listing::Named;
+use super::shared::Shared;
 use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
 
@@ -80,32 +79,23 @@ pub(crate) enum Question {
     Files,
 }
 
+/// A node that has answered a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reached {
+    pub(crate) node: NodeId,
+    /// `None` for the node of this machine.
+    pub(crate) address: Option<SocketAddr>,
+}
+
 /// The driver's answer to a [`Question`].
 #[derive(Debug)]
 pub(crate) enum Response {
     /// The node, if the handshake was completed, and its replies or the reason why there are none.
-    Replies(Option<NodeId>, Result<Vec<Reply>, Error>),
+    Replies(Option<Reached>, Result<Vec<Reply>, Error>),
     Has(bool),
     /// The list, and the address at which another machine has given it.
     Members(Vec<MemberInfo>, Option<SocketAddr>),
     Files(Files),
-}
-
-/// What all searches of one node share.
-#[derive(Debug, Default)]
-pub(crate) struct Shared {
-    pub(super) named: Named,
-    /// Cloned by each client that looks for other holders of its name.
-    pub(super) watchers: Arc<()>,
-    /// The warning that the cluster cannot be asked was given.
-    has_warned: bool,
-}
-
-impl Shared {
-    /// Returns true once: a node warns only once that no member can be reached.
-    pub(crate) fn warns(&mut self) -> bool {
-        !std::mem::replace(&mut self.has_warned, true)
-    }
 }
 
 /// A search that needs nothing but its own state.

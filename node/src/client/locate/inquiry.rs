@@ -15,7 +15,7 @@ use netchan_proto::{ChannelName, CursorName, NodeId};
 
 use super::choice::{Answer, Holding};
 use super::exchange::{Call, unexpected};
-use super::{Locator, Peer, Question, Response, Step, Task};
+use super::{Locator, Peer, Question, Reached, Response, Step, Task};
 use crate::error::{Error, ErrorKind};
 
 /// The members that are asked at the same time. More would let one search of a large cluster use up the program's descriptors.
@@ -39,7 +39,7 @@ impl Asking {
 }
 
 impl Task for Asking {
-    type Output = Result<(NodeId, Result<Vec<Reply>, Error>), Error>;
+    type Output = Result<(Reached, Result<Vec<Reply>, Error>), Error>;
 
     fn poll(&mut self, cx: &mut Step<'_>) -> Poll<Self::Output> {
         Poll::Ready(match ready!(self.call.poll(cx))? {
@@ -47,7 +47,9 @@ impl Task for Asking {
                 let text = error.to_string();
                 Err(error.with_text(text.strip_prefix(&self.about).unwrap_or(&text)))
             }
-            Response::Replies(node, replies) => Ok((node.unwrap_or(NodeId::NONE), replies)),
+            Response::Replies(node, replies) => {
+                Ok((node.unwrap_or(Reached { node: NodeId::NONE, address: None }), replies))
+            }
             other => Err(unexpected(&other)),
         })
     }
@@ -82,9 +84,10 @@ impl Inquiry {
         Inquiry { peer, name, cursor, holding, log_name: None, state: State::Log, asking }
     }
 
-    fn note(&mut self, node: NodeId, replies: Result<Vec<Reply>, Error>) {
+    fn note(&mut self, Reached { node, address }: Reached, replies: Result<Vec<Reply>, Error>) {
         if self.state <= State::FirstPartition {
             let refusal = replies.as_ref().err();
+            self.holding.reached_at = address;
             let partitions = refusal.and_then(Error::partitions);
             self.holding.is_missing =
                 partitions.is_some() || refusal.is_some_and(|it| it.kind() == ErrorKind::NoChannel);

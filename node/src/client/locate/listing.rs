@@ -18,6 +18,7 @@ use netchan_proto::wire::{MemberInfo, MemberState};
 use netchan_proto::{ChannelName, Instant, NodeId};
 
 use super::exchange::{Call, unexpected};
+use super::shared::Named;
 use super::{Question, Response, Step, Task};
 use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
@@ -32,20 +33,6 @@ const FIRST_REPLY_TIME: Duration = Duration::from_secs(5);
 const SILENT_FACTOR: u32 = 4;
 
 pub(super) type List = Result<Vec<MemberInfo>, Error>;
-
-/// The cluster of the nodes that the settings name, as far as it is known.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Named {
-    /// None has replied.
-    #[default]
-    Unknown,
-    /// None has replied, and they are not asked again before this time.
-    Silent(Instant),
-    /// One that has replied.
-    Node(NodeId),
-    /// They are of the cluster of this machine's node, which may forget them later. That is not checked again.
-    OwnCluster,
-}
 
 /// Ends with the nodes of a cluster, or with the reason of the last node that could not tell.
 #[derive(Debug)]

@@ -131,5 +131,6 @@ impl Locate {
 }
 
 fn target_of(holding: &Holding, locator: &Locator) -> Target {
-    Target { remote: holding.addresses.first().copied().map(remote_of), name: locator.wanted.name.clone() }
+    let address = holding.reached_at.or(holding.addresses.first().copied());
+    Target { remote: address.map(remote_of), name: locator.wanted.name.clone() }
 }

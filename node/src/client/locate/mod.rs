@@ -16,7 +16,7 @@
 //!
 //! | file | decides |
 //! |---|---|
-//! | `exchange`, `facts` | how long a question may take, and what is known without asking |
+//! | `exchange`, `facts`, `shared` | how long a question may take, and what is known without asking |
 //! | `listing`, `holders` | who is asked for the members, and when all holders of a name have answered |
 //! | `inquiry`, `race` | what a holder is asked, and in which order candidates are tried |
 //! | `search` | when to look again, and when a channel is missing |
@@ -39,6 +39,7 @@ mod located;
 mod moves;
 mod race;
 mod search;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod vacancy;
@@ -56,7 +57,7 @@ pub(crate) use self::census::Census;
 use self::choice::Holding;
 use self::choice::Place;
 pub(crate) use self::connect::{Connect, Way};
-pub(crate) use self::exchange::{DIAL_TIME, Exchange, Peer, Question, Response, Shared, Step, Task};
+pub(crate) use self::exchange::{DIAL_TIME, Exchange, Peer, Question, Reached, Response, Step, Task};
 pub(crate) use self::facts::{Facts, Files};
 use self::holders::ANSWER_TIME;
 pub(crate) use self::holders::Holders;
@@ -66,6 +67,7 @@ pub(crate) use self::located::Locate;
 pub use self::located::Located;
 pub(crate) use self::moves::Successor;
 pub(crate) use self::race::{Race, patience};
+pub(crate) use self::shared::Shared;
 pub(crate) use self::vacancy::{SameMember, Vacancy};
 use self::watch::Watch;
 use crate::client::chosen_log::{ChosenLog, ServedLog};

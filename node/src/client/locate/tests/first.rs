@@ -158,7 +158,7 @@ fn a_pattern_learns_the_log_of_the_first_partition_also_from_a_node_that_hides_i
 fn a_client_expects_the_node_that_it_was_led_to() {
     let mut locator = locator(|_| {});
     World::member(2).holding(&[1]).connect(&mut locator).unwrap();
-    assert_eq!([1, 2].map(|peer| locator.chosen.check_peer(id(peer), &name()).is_ok()), [true, false]);
+    assert_eq!([1, 2].map(|peer| locator.chosen.check_peer(id(peer), name()).is_ok()), [true, false]);
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use netchan_proto::Timestamp;
 
-use super::super::listing::{Named, see_from_here};
+use super::super::listing::see_from_here;
+use super::super::shared::Named;
 use super::*;
 
 /// The number of the node whose list is taken.

@@ -37,7 +37,7 @@ fn number_of(place: &Place) -> u8 {
 
 /// The client opens this log at the node to which it was led.
 fn open(locator: &Locator, node: u8, log: LogId) {
-    locator.chosen.set(ServedLog { node: id(node), log }, &name()).unwrap();
+    locator.chosen.set(ServedLog { node: id(node), log }, name()).unwrap();
 }
 
 impl World {

@@ -140,6 +140,13 @@ fn locate_tells_the_holder_and_each_other_log_once() {
 }
 
 #[test]
+fn locate_tells_the_address_that_has_answered() {
+    let mut world = World::member(1).holding(&[1]);
+    world.nodes[1].dead_address = Some(address(99));
+    assert_eq!(locate(world, None), Ok(vec![1]));
+}
+
+#[test]
 fn locate_tells_a_missing_channel_from_a_cluster_that_cannot_be_reached() {
     assert_eq!(locate(World::member(2), None), Err(ErrorKind::NoChannel));
     assert_eq!(locate(World::alone(), None), Err(ErrorKind::NoChannel));

@@ -53,7 +53,7 @@ fn a_client_that_has_opened_a_log_is_not_moved() {
     let (mut world, mut locator) = (World::member(1), waiting());
     let chosen = locator.chosen.clone();
     let open_and_create = move |world: &mut World| {
-        chosen.set(ServedLog { node: id(0), log: log(1) }, &name()).unwrap();
+        chosen.set(ServedLog { node: id(0), log: log(1) }, name()).unwrap();
         world.nodes[1].log = Some(log(2));
     };
     assert_eq!(connect_and_watch(&mut world, &mut locator, open_and_create), Some(false));

@@ -12,7 +12,7 @@ use netchan_proto::wire::{
 use netchan_proto::{ChannelName, Durability, Epoch, Instant, LogId, NodeId, Offset, Positions, Timestamp};
 
 use crate::client::locate::facts::remote_of;
-use crate::client::locate::{Exchange, Facts, Files, Peer, Question, Response, Shared, Step};
+use crate::client::locate::{Exchange, Facts, Files, Peer, Question, Reached, Response, Shared, Step};
 use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
 
@@ -70,6 +70,8 @@ pub(super) struct Node {
     pub(super) bucket: Option<&'static str>,
     pub(super) has_partitions: bool,
     pub(super) hides_id: bool,
+    /// It is listed first, and accepts no connections.
+    pub(super) dead_address: Option<SocketAddr>,
     /// If not, it lists only holders.
     pub(super) lists_all: bool,
 }
@@ -105,6 +107,7 @@ impl World {
             bucket: None,
             has_partitions: false,
             hides_id: false,
+            dead_address: None,
             lists_all: true,
         };
         let (has_storage, has_data_dir, has_store, is_member) = (true, true, true, true);
@@ -233,7 +236,7 @@ impl World {
     /// The node that is asked, and its response.
     fn answer(&mut self, question: &Question) -> (usize, Result<Response, Error>) {
         let number = match question {
-            Question::Request(Peer::Member(addresses), _) => addresses[0].port().into(),
+            Question::Request(Peer::Member(addresses), _) => addresses.last().unwrap().port().into(),
             Question::Request(Peer::Named(remote), _) | Question::Members(Some(remote), _) => {
                 remote.port.into()
             }
@@ -257,7 +260,10 @@ impl World {
                 .and_then(|_| self.list(number, channel.as_ref()))
                 .map(|members| Response::Members(members, remote.as_ref().map(|_| address(number as u8)))),
             Question::Request(_, request) | Question::Here(request) => Ok(Response::Replies(
-                reached.clone().ok(),
+                reached
+                    .clone()
+                    .ok()
+                    .map(|node| Reached { node, address: (number > 0).then(|| address(number as u8)) }),
                 reached.and_then(|_| self.reply(number, request)).map(|it| vec![it]),
             )),
         };
@@ -282,7 +288,11 @@ impl World {
             is_carried: false,
             since: Timestamp(0),
             name: format!("node{number}"),
-            addresses: if number == 0 { Vec::new() } else { vec![address(number as u8)] },
+            addresses: node
+                .dead_address
+                .into_iter()
+                .chain((number > 0).then(|| address(number as u8)))
+                .collect(),
         };
         Ok(self.nodes.iter().enumerate().filter(is_listed).map(info).collect())
     }
