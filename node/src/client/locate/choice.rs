@@ -118,12 +118,6 @@ pub(crate) fn choose(preference: Preference, answers: &Answers) -> Result<Option
         Some(Answer { listed, addresses, holding: Err(error) }) if !error.is_retryable() => {
             Ok(Some(Holding::unknown(*listed, addresses.clone())))
         }
-        // A sender would create the channel on that stranger, while the holder may come back elsewhere.
-        Some(Answer { listed, holding: Ok(holding), .. })
-            if holding.node != *listed && holding.is_missing =>
-        {
-            Err(address_taken())
-        }
         Some(answer) => answer.holding.clone().map(Some),
     };
     let holdings = holders.iter().flat_map(|answer| &answer.holding);

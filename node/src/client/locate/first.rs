@@ -20,6 +20,7 @@ use super::exchange::Call;
 use super::inquiry::{Inquiry, Interview, Survey};
 use super::search::{Bound, Search};
 use super::{Listing, Locator, Peer, Place, Question, Response, Step, Task, reachable};
+use crate::client::chosen_log::address_taken;
 use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
 
@@ -238,6 +239,14 @@ impl Choice {
                 }
             };
         }
-        Poll::Ready(choose(self.preference, &self.answers))
+        let is_listed =
+            |holding: &Holding| self.answers.holders.iter().any(|answer| answer.listed == holding.node);
+        Poll::Ready(match choose(self.preference, &self.answers) {
+            // A receiver can wait at a stranger that has the holder's address. A sender must not conclude that the channel is gone.
+            Ok(Some(holding)) if locator.wanted.may_create && holding.is_missing && !is_listed(&holding) => {
+                Err(address_taken())
+            }
+            chosen => chosen,
+        })
     }
 }

@@ -88,6 +88,8 @@ pub(crate) struct ByName {
     pub(crate) if_missing: IfMissing,
     /// The client receives the channel's partitions by a pattern, and so reports no log.
     pub(crate) is_pattern: bool,
+    /// The client is a sender, which creates a channel that it takes for missing.
+    pub(crate) may_create: bool,
     /// It looks on other members before it waits here: a node also stores the cursors of channels that it does not have yet.
     pub(crate) looks_first: bool,
     /// The log of its position.
@@ -105,6 +107,7 @@ impl ByName {
             name,
             if_missing: IfMissing::Waits,
             is_pattern: false,
+            may_create: false,
             looks_first: true,
             log: None,
             cursor: None,

@@ -65,8 +65,11 @@ impl<Rt: Runtime> Destination<Rt> {
             Wish::Node | Wish::Receive(_) => Way::Node(remote, None),
             Wish::Send(name) => {
                 // Of several holders, it takes the one that workers choose.
-                let wanted =
-                    ByName { cursor: Some(CursorName::new(DEFAULT_GROUP)?), ..ByName::new(name.clone()) };
+                let wanted = ByName {
+                    cursor: Some(CursorName::new(DEFAULT_GROUP)?),
+                    may_create: true,
+                    ..ByName::new(name.clone())
+                };
                 let (finder, mut vacancy) =
                     (Finder::new(&runtime, Locator::new(wanted, &chosen)), Vacancy::default());
                 match remote.is_none() && finder.search(move |cx, locator| vacancy.poll(cx, locator)).await? {

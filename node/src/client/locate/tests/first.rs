@@ -154,6 +154,16 @@ fn a_pattern_learns_the_log_of_the_first_partition_also_from_a_node_that_hides_i
     assert_eq!(pattern.chosen.get(), Some(ServedLog { node: id(1), log: log(101) }));
 }
 
+// NC-MEM-075
+#[test]
+fn a_receiver_waits_at_a_stranger_that_has_the_holders_address() {
+    let (mut world, mut locator, mut listing) =
+        (World::member(1).holding(&[1]).far(0), waiting(), Listing::new(None, Some(&name())));
+    locator.found = world.run(|cx| listing.poll(cx)).unwrap();
+    (world.nodes[1].id, world.nodes[1].log) = (id(9), None);
+    assert_eq!(world.connect(&mut locator), Ok(1));
+}
+
 #[test]
 fn a_client_expects_the_node_that_it_was_led_to() {
     let mut locator = locator(|_| {});

@@ -3,7 +3,9 @@
 use super::*;
 
 fn sender() -> Locator {
-    locator(|wanted| (wanted.if_missing, wanted.cursor) = (IfMissing::Waits, cursor()))
+    locator(|wanted| {
+        (wanted.if_missing, wanted.cursor, wanted.may_create) = (IfMissing::Waits, cursor(), true)
+    })
 }
 
 /// The member that is chosen, or 0 if this machine has the channel or is to create it.
