@@ -63,7 +63,9 @@ impl Campaign {
     }
 }
 
-static CAMPAIGN: LazyLock<Campaign> = LazyLock::new(|| Campaign::of("--life", 0..100, outcome));
+/// The last two aim at power cuts, whose losses meet some readers only seldom.
+static CAMPAIGN: LazyLock<Campaign> =
+    LazyLock::new(|| Campaign::of("--life", (0..100).chain([103, 123]), outcome));
 
 #[test]
 fn records_arrive_once_and_programs_recover() {
