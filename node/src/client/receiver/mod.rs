@@ -13,7 +13,9 @@ use std::time::Duration;
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, CursorName, Instant, NodeId, Offset, Position, Positions, Side, Start};
+use netchan_proto::{
+    ChannelName, CursorName, Instant, LogId, NodeId, Offset, Position, Positions, Side, Start,
+};
 
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
@@ -187,6 +189,14 @@ impl ReceiverCore {
         self.subscription.receiver.take_confirmed()
     }
 
+    /// Has later connections lead to this log, which the present peer serves.
+    fn keep_to(&mut self, log: LogId) {
+        if let Some(peer) = self.reconnect.connection().and_then(|connection| connection.peer()) {
+            // The subscription itself refuses another log, unless the program has sought a new start.
+            let _ = self.chosen.set(ServedLog { node: peer.node, log }, self.subscription.name());
+        }
+    }
+
     fn on_stream_failure(&mut self, failure: StreamFailure, now: Instant) {
         match failure {
             StreamFailure::Retryable(why) => self.reconnect.restart(why, now),
@@ -209,11 +219,8 @@ impl Client for ReceiverCore {
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
-        if let Frame::Opened(_, opened) = &frame
-            && let Some(peer) = self.reconnect.connection().and_then(|connection| connection.peer())
-        {
-            // The subscription itself refuses another log, unless the program has sought a new start.
-            let _ = self.chosen.set(ServedLog { node: peer.node, log: opened.log }, self.subscription.name());
+        if let Frame::Opened(_, opened) = &frame {
+            self.keep_to(opened.log);
         }
         match frame {
             Frame::Ready(peer) => {
@@ -229,8 +236,15 @@ impl Client for ReceiverCore {
             }
             Frame::GoAway(go_away) => self.events.push(Event::GoingAway { drain: go_away.drain }),
             frame => {
+                let was_taking = self.subscription.is_taking_cursor();
                 if let Err(failure) = self.subscription.on_frame(frame, &mut self.reconnect, now) {
                     self.on_stream_failure(failure, now);
+                } else if was_taking
+                    && !self.subscription.needs_cursor()
+                    && let Some(position) = self.position()
+                {
+                    // The program can see the cursor's position from now on, so a loss before OPENED must not lead to a namesake.
+                    self.keep_to(position.log);
                 }
             }
         }

@@ -33,6 +33,12 @@ fn handles_find_and_keep_their_logs_while_members_fail() {
     }
 }
 
+/// In this seed a receiver loses its node between taking its cursor and opening the log, and another member has a namesake.
+#[test]
+fn a_cursor_keeps_its_receiver_to_its_log_before_that_is_opened() {
+    assert_eq!(outcome(545, false).report.violation, None);
+}
+
 #[test]
 fn a_seed_repeats_step_for_step() {
     let hash = || outcome(14, false).hash;
