@@ -68,14 +68,14 @@ pub(crate) enum Question {
     Request(Peer, Request),
     /// A request to this machine's node, which is repeated while the data directory changes hands.
     Here(Request),
-    /// Whether this machine has the channel. It too waits while the data directory changes hands.
+    /// Asks whether this machine has the channel. It too waits while the data directory changes hands.
     Has(ChannelName),
-    /// Whether this machine serves the channel right now. It does not wait, since a follower would refuse again and again.
+    /// Asks whether this machine serves the channel right now. It does not wait, since a follower would refuse again and again.
     /// The response is that to STAT if another program has the store.
     Serves(ChannelName),
     /// The nodes that a node knows, by default this machine's; with a name, those that have said that they have it.
     Members(Option<Remote>, Option<ChannelName>),
-    /// What the data directory's files say about a cluster.
+    /// Reads the lists of seeds and members in the data directory.
     Files,
 }
 

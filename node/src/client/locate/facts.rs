@@ -1,4 +1,4 @@
-//! What a search knows about this machine without asking a node.
+//! The settings, state and files of this machine, which a search uses without asking a node.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub(crate) struct Facts {
     pub(crate) neighbours: Vec<SocketAddr>,
 }
 
-/// What other programs, and earlier runs, have left in the data directory.
+/// The seeds and members that other programs, and earlier runs, have left in the data directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     /// The nodes of the cluster that another program of this machine has joined.

@@ -136,7 +136,7 @@ pub(crate) enum IfMissing {
     Searches,
 }
 
-/// What one client remembers from one search to the next.
+/// The state that one client keeps from one search to the next.
 #[derive(Debug)]
 pub(crate) struct Locator {
     wanted: ByName,

@@ -1,4 +1,4 @@
-//! What the searches of one node remember together.
+//! The state that all searches of one node share.
 
 use std::sync::Arc;
 

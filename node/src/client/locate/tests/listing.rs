@@ -1,4 +1,4 @@
-//! Who is asked for the members.
+//! Tests of the choice of nodes that are asked for the members.
 
 use netchan_proto::Timestamp;
 

@@ -1,4 +1,4 @@
-//! What happens beside a connection.
+//! Tests of the searches that run beside a connection.
 
 use super::*;
 use crate::event::{Event, Source};

@@ -62,7 +62,7 @@ pub(super) struct Node {
     /// How the others list it.
     pub(super) state: MemberState,
     pub(super) log: Option<LogId>,
-    /// What the others believe about its channel, if that is not the truth.
+    /// Overrides whether the others list it with the channel.
     pub(super) is_listed_holder: Option<bool>,
     /// The time from the first question until its answer among the members.
     pub(super) answer_time: u64,
