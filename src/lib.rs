@@ -42,6 +42,7 @@
 //! | receive one channel | `node.receiver(name)` | [`ReceiverBuilder`](generic::ReceiverBuilder) | [`Receiver`](generic::Receiver) |
 //! | receive by pattern, or from all nodes | `node.receiver_of(pattern)` | [`PatternBuilder`](generic::PatternBuilder) | [`PatternReceiver`](generic::PatternReceiver) |
 //! | send into partitions by key | `.partitions(count)` | [`PartitionedBuilder`](generic::PartitionedBuilder) | [`PartitionedSender`](generic::PartitionedSender) |
+//! | look a key up | `node.lookup(name)` | [`LookupBuilder`](generic::LookupBuilder) | [`Lookup`](generic::Lookup) |
 //! | share records among workers | `node.worker(name)` | [`WorkerBuilder`](generic::WorkerBuilder) | [`Worker`](generic::Worker), [`Job`](generic::Job), [`Stopper`](workers::Stopper) |
 //! | wait for a worker's result | `sender.call(job)` | | [`Call`](netchan_node::api::sender::Call) |
 //! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`](typed::TypedBuilder) | [`Typed`](typed::Typed), [`TypedJob`](typed::TypedJob) |
@@ -103,6 +104,7 @@ pub mod channels;
 pub mod cluster;
 pub mod errors;
 pub mod filters;
+pub mod keys;
 pub mod nodes;
 pub mod patterns;
 pub mod receiving;
@@ -139,8 +141,9 @@ pub use netchan_tokio::{Node, NodeBuilder, Receiver, ReceiverBuilder, Sender, Se
 pub mod generic {
     #[doc(inline)]
     pub use netchan_node::api::{
-        Job, Members, Node, NodeBuilder, PartitionedBuilder, PartitionedSender, PatternBuilder,
-        PatternReceiver, PushBuilder, Receiver, ReceiverBuilder, SenderBuilder, Worker, WorkerBuilder,
+        Job, Lookup, LookupBuilder, Members, Node, NodeBuilder, PartitionedBuilder, PartitionedSender,
+        PatternBuilder, PatternReceiver, PushBuilder, Receiver, ReceiverBuilder, SenderBuilder, Worker,
+        WorkerBuilder,
     };
 }
 

@@ -135,7 +135,8 @@ pub enum ErrorKind {
     Bucket,
     /// The data directory can only be used through the node that has its bucket, and that is not running.
     NeedsBucket,
-    /// The channel does not end where an append's `if_next` expects. Nothing was appended: read the new records, and decide again.
+    /// The condition of an append has failed: the channel does not end where `if_next` expects, or one of its keys may have changed.
+    /// Nothing was appended: read again, and decide again.
     Conflict {
         /// The channel's next offset. All records before it are durable.
         next: Offset,
@@ -146,6 +147,8 @@ pub enum ErrorKind {
     /// More channels were deleted while a receiver of [deletions](crate::PatternBuilder::report_deletions) was away than the node
     /// remembers. Some may have had unread records. Reported once; receiving continues.
     MissedDeletions,
+    /// The channel has no [index](netchan_proto::Settings::keys) of its keys.
+    NoIndex,
 }
 
 impl ErrorKind {
@@ -195,6 +198,7 @@ impl ErrorKind {
             ErrorCode::DELETED => ErrorKind::Deleted,
             ErrorCode::SUPERSEDED => ErrorKind::Superseded,
             ErrorCode::FORGOTTEN => ErrorKind::Forgotten,
+            ErrorCode::NO_INDEX => ErrorKind::NoIndex,
             ErrorCode::UNSUPPORTED => ErrorKind::Unsupported,
             ErrorCode::CONTENT => ErrorKind::Content,
             ErrorCode::OFFSET_BEYOND_END => ErrorKind::BeyondEnd,
@@ -408,6 +412,7 @@ impl From<StoreError> for Error {
             StoreError::NeedsBucket { .. } => ErrorKind::NeedsBucket,
             StoreError::Name(_) => ErrorKind::Target,
             StoreError::Limits { .. } => ErrorKind::Config,
+            StoreError::Keys { .. } => ErrorKind::Denied,
             StoreError::Io { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => ErrorKind::NoAccess,
                 io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::DiskFull,
@@ -445,6 +450,8 @@ impl From<AppendError> for Error {
             }
             AppendError::RecordTooLarge(_) => ErrorKind::TooLarge,
             AppendError::Conflict { next } => ErrorKind::Conflict { next: *next },
+            AppendError::NoIndex => ErrorKind::NoIndex,
+            AppendError::Keys { .. } => ErrorKind::Denied,
             AppendError::NotPublishable { .. } => ErrorKind::Protocol,
             _ => ErrorKind::Io,
         };
@@ -464,7 +471,8 @@ impl From<LogError> for Error {
             LogError::BeyondEnd { .. } => ErrorKind::BeyondEnd,
             LogError::OtherLog { .. } => ErrorKind::OtherLog,
             LogError::Sealed { .. } => ErrorKind::Sealed,
-            LogError::Unsealable => ErrorKind::Denied,
+            LogError::Unsealable | LogError::TooManyKeys => ErrorKind::Denied,
+            LogError::NoIndex => ErrorKind::NoIndex,
             LogError::Deleted => ErrorKind::Deleted,
             LogError::Closed => ErrorKind::Closed,
             LogError::Poisoned { .. } => ErrorKind::Poisoned,

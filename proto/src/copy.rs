@@ -20,6 +20,12 @@ pub fn producer_id(to: &ChannelName, log: LogId) -> ProducerId {
     ProducerId(std::array::from_fn(|at| digest[at]))
 }
 
+/// Returns true if a copy has written this note.
+#[must_use]
+pub fn is_checkpoint(note: &Note) -> bool {
+    str::from_utf8(note.bytes()).ok().and_then(Checkpoint::parse).is_some()
+}
+
 /// The copy of one log.
 #[derive(Debug)]
 pub struct Progress {

@@ -93,6 +93,8 @@ registry! {
     PARTITIONED = 0x030F;
     /// The node no longer knows which records of this producer are in the channel.
     FORGOTTEN = 0x0310;
+    /// The channel has no index of its keys.
+    NO_INDEX = 0x0311;
     /// More bytes than the credit allows, or bytes at another position than announced.
     FLOW = 0x0401;
     /// The start position is after the channel's end.

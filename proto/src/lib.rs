@@ -127,6 +127,7 @@
 //! | [`error_code`] | error codes that peers send each other |
 //! | [`types`] | offsets, timestamps, epochs, ids, channel names, positions |
 //! | [`partition`] | partition counts, and the partition of a key |
+//! | [`keys`] | what a channel does with the keys of its records |
 //! | [`permissions`] | what the holder of a token may do |
 //! | [`crc`] | CRC-32C |
 //! | [`pattern`] | patterns that select channels by name |
@@ -159,6 +160,7 @@ pub mod error_code;
 pub mod filter;
 pub mod groups;
 mod holder;
+pub mod keys;
 pub mod limits;
 pub mod members;
 pub mod partition;
@@ -188,6 +190,7 @@ pub use deprecated::*;
 pub use error_code::ErrorCode;
 pub use filter::{Filter, FilterError};
 pub use holder::Holder;
+pub use keys::Keys;
 pub use partition::Partitions;
 pub use pattern::{InvalidPattern, Matcher, Pattern};
 pub use permissions::Permissions;

@@ -27,6 +27,19 @@ pub const MAX_BATCH_RECORDS: usize = 1 << 16;
 /// Bytes of the records of an atomic append, with their length fields: a batch's body without its producer (24).
 pub const MAX_APPEND: usize = MAX_BODY - 24;
 
+/// Different keys in an append that depends on its keys, and positions in its condition.
+pub const MAX_CONDITION_KEYS: usize = 64;
+/// Bytes of a key that can be looked up.
+pub const MAX_LOOKUP_KEY: usize = 1024;
+/// Bytes of the records in one LOOKUP_REPLY, with their fields: 60 KiB.
+pub const LOOKUP_PAGE: usize = 60 << 10;
+/// Keys of a channel whose newest records one lookup lists.
+pub const MAX_LISTED_KEYS: usize = 4096;
+/// Bytes of a key that an index stores as it is. Of a longer one it stores a digest.
+pub const MAX_INDEXED_KEY: usize = 256;
+/// Memory for the indexes of all channels of a node: 256 MiB.
+pub const MAX_KEY_MEMORY: usize = 256 << 20;
+
 /// Bytes of batches in one DATA or PUBLISH frame.
 pub const MAX_DATA: usize = 64 << 10;
 /// Bytes of a frame's payload, for every frame type.

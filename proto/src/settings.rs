@@ -7,6 +7,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use crate::batch::compression::Compression;
+use crate::keys::Keys;
 use crate::limits::MAX_PARTITIONS;
 use crate::partition::Partitions;
 use crate::types::{Durability, Timestamp};
@@ -69,6 +70,17 @@ impl Retention {
     #[must_use]
     pub fn is_queue(&self) -> bool {
         self.hold_cursors == Retention::QUEUE
+    }
+
+    /// The value of [`keep_records`](Self::keep_records) that stands for [`Keys::Latest`]. A release that does not know that setting reads
+    /// it as a minimum, and so removes nothing.
+    #[doc(hidden)]
+    pub const LATEST: Option<u64> = Some(u64::MAX - 1);
+
+    /// Returns true for a channel with [`Keys::Latest`].
+    #[must_use]
+    pub fn is_latest(&self) -> bool {
+        self.keep_records == Retention::LATEST
     }
 }
 
@@ -158,7 +170,7 @@ macro_rules! settings {
         impl Setting {
             $($(#[$doc])* pub const $id: Setting = Setting($number);)*
 
-            /// All settings of [`LogOptions`], ordered by number. Those of [expiry](Self::is_expiry) are not among them.
+            /// All settings of [`LogOptions`], ordered by number. Those of [expiry](Self::is_expiry) and [`KEYS`](Self::KEYS) are not among them.
             pub const ALL: &'static [Setting] = &[$(Setting::$id,)*];
 
             /// The name of the setting.
@@ -168,6 +180,7 @@ macro_rules! settings {
                     $($number => $name,)*
                     17 => "expire_idle",
                     18 => "expire_at",
+                    19 => "keys",
                     _ => "unknown",
                 }
             }
@@ -213,6 +226,8 @@ impl Setting {
     pub const EXPIRE_IDLE: Setting = Setting(17);
     /// [`Settings::expire_at`].
     pub const EXPIRE_AT: Setting = Setting(18);
+    /// [`Settings::keys`].
+    pub const KEYS: Setting = Setting(19);
 
     /// Returns true for the settings by which a whole channel is deleted.
     #[must_use]
@@ -223,7 +238,7 @@ impl Setting {
     /// The setting with this number, if this version knows it.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Setting> {
-        Some(Setting(number)).filter(|setting| setting.is_expiry() || Setting::ALL.contains(setting))
+        Some(Setting(number)).filter(|it| it.is_expiry() || *it == Setting::KEYS || Setting::ALL.contains(it))
     }
 
     /// The setting's number in frames.
@@ -257,6 +272,7 @@ impl Setting {
             Setting::CEILING => none(retention.ceiling),
             Setting::HOLD_CURSORS => retention.hold_cursors.unwrap_or(0),
             Setting::EXPIRE_IDLE | Setting::EXPIRE_AT => NONE,
+            Setting::KEYS => if retention.is_latest() { Keys::Latest } else { Keys::None }.code().into(),
             _ => retention.when_full.code().into(),
         }
     }
@@ -284,6 +300,11 @@ impl Setting {
             Setting::CEILING => retention.ceiling = limit,
             Setting::HOLD_CURSORS => retention.hold_cursors = Some(value).filter(|bytes| *bytes > 0),
             Setting::EXPIRE_IDLE | Setting::EXPIRE_AT => {}
+            Setting::KEYS => {
+                let is_latest = Keys::from_code(code.ok()?)? == Keys::Latest;
+                // A minimum that was asked for stays, so that the node can refuse the two together.
+                retention.keep_records = retention.keep_records.or(Retention::LATEST.filter(|_| is_latest));
+            }
             _ => retention.when_full = WhenFull::from_code(code.ok()?)?,
         }
         Some(())
@@ -424,6 +445,21 @@ impl Settings {
     pub fn expire_at(mut self, time: Option<Timestamp>) -> Settings {
         self.insert(Setting::EXPIRE_AT, time.map_or(NONE, |time| time.0.max(0).cast_unsigned()));
         self
+    }
+
+    /// Gives the channel an index of its keys, or has it keep only the newest record of each key. An index can be added and removed at
+    /// any time. [`Keys::Latest`] can only be set when the channel is created, without partitions, and with no limit of retention
+    /// but [`hold_cursors`](Self::hold_cursors).
+    #[must_use]
+    pub fn keys(mut self, keys: Keys) -> Settings {
+        self.insert(Setting::KEYS, keys.code().into());
+        self
+    }
+
+    /// The value of [`keys`](Self::keys), if it is included.
+    #[must_use]
+    pub fn key_mode(&self) -> Option<Keys> {
+        Keys::from_code(self.get(Setting::KEYS)?.try_into().ok()?)
     }
 
     /// The value of [`expire_idle`](Self::expire_idle).

@@ -3,10 +3,22 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::bucket::BucketError;
+use netchan_proto::limits::MAX_LISTED_KEYS;
 use netchan_proto::types::InvalidName;
-use netchan_proto::{ChannelName, LogId, Offset, Partitions};
+use netchan_proto::{ChannelName, LogId, Offset, Partitions, Position};
+
+const NO_INDEX: &str = "the channel has no index of its keys; add one with `netchan set NAME --keys indexed`";
+
+/// The part of an append's condition that needs the disk. Give it to [`Log::check_keys`](crate::Log::check_keys).
+#[derive(Clone, derive_more::Debug)]
+pub struct KeyCheck {
+    #[debug("{} keys", keys.len())]
+    pub(crate) keys: Vec<Bytes>,
+    pub(crate) since: Position,
+}
 
 /// Why a store, or a log in it, could not be opened, created, changed or deleted.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -92,6 +104,12 @@ pub enum StoreError {
         ceiling: u64,
         /// Values that work.
         advice: String,
+    },
+    /// The channel's setting for keys does not go with another setting or request. Nothing was changed.
+    #[error("{why}; nothing was changed")]
+    Keys {
+        /// The two things that do not go together.
+        why: &'static str,
     },
     /// The name of a partition would be invalid. Nothing was changed.
     #[error("{0}; nothing was changed")]
@@ -189,6 +207,19 @@ pub enum AppendError {
         /// The offset that the first record would have got.
         next: Offset,
     },
+    /// An append depends on its keys, and the channel has no index of them.
+    #[error("{NO_INDEX}")]
+    NoIndex,
+    /// The channel does not take records with these keys, or without one.
+    #[error("{why}; nothing was queued")]
+    Keys {
+        /// The rule that was broken.
+        why: &'static str,
+    },
+    /// The condition on an append's keys cannot be decided without the disk. Call [`Log::check_keys`](crate::Log::check_keys), and try
+    /// again.
+    #[error("the keys of the append have to be checked first; nothing was queued")]
+    Unchecked(Box<KeyCheck>),
 }
 
 /// Why a log could not be read, synced or sealed.
@@ -262,6 +293,12 @@ pub enum LogError {
         /// The failed operation.
         why: Arc<str>,
     },
+    /// The channel has no index of its keys.
+    #[error("{NO_INDEX}")]
+    NoIndex,
+    /// The channel has too many keys to list them.
+    #[error("the channel has more than {MAX_LISTED_KEYS} keys; receive its records instead")]
+    TooManyKeys,
     /// Reading the disk failed. Nothing was changed, and trying again may help.
     #[error("reading {path} failed: {source}")]
     Io {

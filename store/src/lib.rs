@@ -7,7 +7,7 @@
 //! | item | contents |
 //! |---|---|
 //! | [`Store`] | a data directory: its lock, its channels, its commit threads |
-//! | [`Log`] | the log of one channel: appending, reading, waiting, retention |
+//! | [`Log`] | the log of one channel: appending, reading, looking keys up, waiting, retention |
 //! | [`Cursors`] | saved positions of receivers |
 //! | [`StateLog`] | keys and values that are stored beside the channels |
 //! | [`verify`] | checks a data directory, also while a store has it open |
@@ -69,7 +69,7 @@ pub use clock::{Clock, SystemClock};
 pub use cluster_file::ClusterFile;
 pub use cursors::{CursorError, Cursors, GroupState, StoredGroup};
 pub use deprecated::*;
-pub use error::{AppendError, LogError, StoreError};
+pub use error::{AppendError, KeyCheck, LogError, StoreError};
 pub use log::{
     Appended, Batches, Buffer, BufferPool, ChangeCount, ChannelSettings, Claim, Lag, Log, Part, Resolved,
     RolledBack, TailRead, Watermark, check_limits,

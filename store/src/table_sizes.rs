@@ -4,11 +4,14 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use netchan_proto::limits::{
-    HOLD_GRACE, MAX_DELETIONS, MAX_NODE_CURSORS, MAX_ORPHANS, MAX_PATTERN_CURSORS, MAX_PRODUCERS,
+    HOLD_GRACE, MAX_DELETIONS, MAX_KEY_MEMORY, MAX_NODE_CURSORS, MAX_ORPHANS, MAX_PATTERN_CURSORS,
+    MAX_PRODUCERS,
 };
 
 /// The most epochs remembered. Positions of older, forgotten epochs are taken to be valid.
 pub(crate) const MAX_EPOCHS: usize = 256;
+/// The records of a run of an index, apart from those of its last batch.
+pub(crate) const RUN_RECORDS: u64 = 1 << 18;
 
 #[derive(Clone, Copy)]
 pub(crate) struct TableSizes {
@@ -24,6 +27,16 @@ pub(crate) struct TableSizes {
     pub(crate) changes: usize,
     /// The bytes that are written to the state log before it may be compacted.
     pub(crate) state_log: usize,
+    /// The bytes of memory for the indexes of keys.
+    pub(crate) key_memory: usize,
+    /// A run of an index takes no batch that begins so many records after its own beginning.
+    pub(crate) run_records: u64,
+    /// The visible records whose keys a condition finds in memory. A sender that is further behind has to wait for a thread.
+    pub(crate) recent_keys: u64,
+    /// The bytes of new records at which they are indexed although nobody has asked.
+    pub(crate) unindexed_bytes: u64,
+    /// The bytes that a cleaner reads and moves at a time.
+    pub(crate) cleaned_bytes: usize,
 }
 
 const REAL: TableSizes = TableSizes {
@@ -36,6 +49,11 @@ const REAL: TableSizes = TableSizes {
     grace: HOLD_GRACE,
     changes: 1 << 16,
     state_log: 1 << 20,
+    key_memory: MAX_KEY_MEMORY,
+    run_records: RUN_RECORDS,
+    recent_keys: 8192,
+    unindexed_bytes: 1 << 20,
+    cleaned_bytes: 4 << 20,
 };
 const SHRUNK: TableSizes = TableSizes {
     producers: 32,
@@ -47,6 +65,11 @@ const SHRUNK: TableSizes = TableSizes {
     grace: Duration::from_secs(60),
     changes: 32,
     state_log: 8 << 10,
+    key_memory: 4 << 10,
+    run_records: 16,
+    recent_keys: 4,
+    unindexed_bytes: 1 << 10,
+    cleaned_bytes: 2 << 10,
 };
 
 thread_local! {

@@ -130,6 +130,11 @@ impl<Rt: BlockingRuntime> Append<Rt> {
         self.append.if_next(offset).into()
     }
 
+    /// Like [`sender::Append::if_keys_unchanged`].
+    pub fn if_keys_unchanged(self, position: Position) -> Append<Rt> {
+        self.append.if_keys_unchanged(position).into()
+    }
+
     /// Like [`sender::Append::note`].
     pub fn note(self, note: Note) -> Append<Rt> {
         self.append.note(note).into()
@@ -239,6 +244,11 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// Prepares to store all of these records, or none. [`Append::wait`] does it. See [`sender::Sender::append`].
     pub fn append<R: AsRecord>(&self, records: impl IntoIterator<Item = R>) -> Append<Rt> {
         self.sender.append(records).into()
+    }
+
+    /// Prepares to delete a key. [`Append::wait`] does it. See [`sender::Sender::delete_key`].
+    pub fn delete_key(&self, key: impl AsRef<[u8]>) -> Append<Rt> {
+        self.sender.delete_key(key).into()
     }
 
     /// The number of receivers connected to the channel, in this and other programs.

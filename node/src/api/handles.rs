@@ -23,6 +23,16 @@ macro_rules! common_handles {
         /// The [generic type](netchan_node::api::Members) has the full description and an example.
         pub type Members = $crate::api::Members<$runtime>;
 
+        /// Finds the records of a key. Made by [`Node::lookup`].
+        ///
+        /// The [generic type](netchan_node::api::Lookup) has the full description and an example.
+        pub type Lookup = $crate::api::Lookup<$runtime>;
+
+        /// Settings of a [`Lookup`].
+        ///
+        /// The [generic type](netchan_node::api::LookupBuilder) has the full description and an example.
+        pub type LookupBuilder = $crate::api::LookupBuilder<$runtime>;
+
         /// Gets jobs: the records of a channel, shared with other workers. Made by [`Node::worker`].
         ///
         /// The [generic type](netchan_node::api::Worker) has the full description and an example.

@@ -13,6 +13,7 @@ mod handles;
 pub mod lane;
 #[doc(hidden)]
 pub use netchan_store::files;
+mod lookup;
 mod members;
 mod node;
 mod node_builder;
@@ -33,6 +34,7 @@ mod typed;
 pub mod worker;
 
 pub use self::handles::Handles;
+pub use self::lookup::{History, Lookup, LookupBuilder, Newest};
 pub use self::members::{MemberEvent, Members};
 pub use self::node::Node;
 pub use self::node_builder::NodeBuilder;

@@ -18,7 +18,7 @@ use netchan_proto::wire::{
 use netchan_proto::{CursorName, LogInfo, NodeId, Offset, Settings, Side, Start};
 
 use crate::api::time_limit::RunInTime;
-use crate::api::{Members, PatternBuilder, ReceiverBuilder, SenderBuilder, WorkerBuilder};
+use crate::api::{LookupBuilder, Members, PatternBuilder, ReceiverBuilder, SenderBuilder, WorkerBuilder};
 use crate::client::request::MAX_READERS;
 use crate::core::tokens::Tokens;
 use crate::driver::client_driver::drive;
@@ -155,6 +155,11 @@ impl<Rt: Runtime> Node<Rt> {
     /// and all channels below it. `NAME@*`, the partitions of one channel, is also found in the cluster.
     pub fn receiver_of(&self, target: impl AsRef<str>) -> PatternBuilder<Rt> {
         PatternBuilder::new(Arc::clone(&self.0), target.as_ref())
+    }
+
+    /// Prepares to look up the keys of a channel: `NAME` on this machine or in its cluster, or `HOST:PORT/NAME`.
+    pub fn lookup(&self, target: impl AsRef<str>) -> LookupBuilder<Rt> {
+        LookupBuilder::new(Arc::clone(&self.0), target.as_ref())
     }
 
     /// Prepares a worker for a channel: `NAME` on this machine, or `HOST:PORT/NAME`. The workers of a

@@ -15,7 +15,7 @@ pub use netchan_proto::wire::{
 };
 pub use netchan_proto::{
     AsRecord, ChannelName, Compression, Content, CursorName, Digest, Durability, Epoch, Filter, FilterError,
-    Holder, InvalidPattern, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern,
+    Holder, InvalidPattern, Keys, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern,
     Permissions, Position, Positions, ProducerId, Record, RecordRef, Rights, Settings, Side, Start,
     Timestamp,
 };
@@ -32,8 +32,8 @@ pub use crate::api::sender::RecordSink;
 pub use crate::api::sender::{AckFuture, Appended, SendFuture};
 pub use crate::api::worker::{Outcome, Stopper};
 pub use crate::api::{
-    MemberEvent, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver, Typed, TypedBuilder,
-    TypedJob, TypedPatternReceiver,
+    History, MemberEvent, Newest, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver,
+    Typed, TypedBuilder, TypedJob, TypedPatternReceiver,
 };
 pub use crate::client::pattern::{ChannelPositions, MERGE_WINDOW, Received};
 pub use crate::client::publisher::Producer;

@@ -5,7 +5,8 @@ use netchan_store::Retention;
 use std::time::Duration;
 
 use crate::api::{
-    PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, TypedBuilder, WorkerBuilder,
+    LookupBuilder, PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, TypedBuilder,
+    WorkerBuilder,
 };
 use crate::client::pattern::ChannelPositions;
 use crate::driver::{ConnectWith, FromStream, Runtime};
@@ -108,6 +109,13 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
         wait(wait: bool);
         give_up_after(time: Duration);
         over<S: FromStream>(stream: S, side: Side);
+        connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
+    }
+}
+
+impl<Rt: Runtime, T: 'static> TypedBuilder<LookupBuilder<Rt>, T> {
+    settings! { LookupBuilder:
+        give_up_after(time: Duration);
         connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
     }
 }

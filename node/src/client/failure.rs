@@ -21,7 +21,7 @@ pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
         ClientError::Compression(_) | ClientError::RecordsLost { .. } => ErrorKind::Config,
         ClientError::ForeignRecords { .. } | ClientError::ForeignNote => ErrorKind::Superseded,
         ClientError::Forgotten { .. } => ErrorKind::Forgotten,
-        ClientError::NoAppends => ErrorKind::Unsupported,
+        ClientError::NoAppends | ClientError::NoKeyConditions => ErrorKind::Unsupported,
         _ => ErrorKind::Protocol,
     };
     let cause = matches!(error, ClientError::RecordsLost { .. }).then_some(ErrorCause::RecordsLost);

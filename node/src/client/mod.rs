@@ -9,6 +9,7 @@ mod failure;
 pub mod holders;
 pub mod jobs;
 pub(crate) mod locate;
+pub(crate) mod lookups;
 pub mod pattern;
 pub(crate) mod payloads;
 pub mod publisher;

@@ -178,7 +178,9 @@ impl Client for PendingRequest {
 
 /// Returns true if the request can safely be carried out twice.
 pub(crate) fn only_reads(request: &Request) -> bool {
-    use Request::{Bucket, Cursors, Deletions, Describe, Groups, List, Members, Readers, Stat, Status};
+    use Request::{
+        Bucket, Cursors, Deletions, Describe, Groups, List, Lookup, Members, Readers, Stat, Status,
+    };
     matches!(
         request,
         Bucket
@@ -187,6 +189,7 @@ pub(crate) fn only_reads(request: &Request) -> bool {
             | Describe(_)
             | Groups(_)
             | List(_)
+            | Lookup(_)
             | Members(_)
             | Readers(_)
             | Stat(_)

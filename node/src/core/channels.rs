@@ -1,18 +1,27 @@
 //! Creating channels, changing their settings, and deleting their oldest records. All of it may block on the disk.
 
+use netchan_proto::settings::Setting;
 use netchan_proto::wire::{Before, Description, SettingsChange, Truncate};
-use netchan_proto::{ChannelName, LogOptions, Offset, Partitions, Settings, Start};
+use netchan_proto::{
+    ChannelName, Durability, Keys, LogOptions, Offset, Partitions, Retention, Settings, Start,
+};
 use netchan_store::{ChannelSettings, Log};
 
 use crate::core::node::NodeCore;
-use crate::core::options::{MIN_IDLE, check_compression, merge};
+use crate::core::options::{MIN_IDLE, check_compression, check_keys, merge};
 use crate::error::{Error, ErrorKind};
 
 impl NodeCore {
     /// Returns the options of a new channel whose creator has `chosen` these settings, and the settings with its expiry. Blocks.
     pub(crate) fn new_settings(&self, name: &ChannelName, chosen: &Settings) -> (LogOptions, Settings) {
         let settings = self.defaults().complete(name, chosen);
-        (merge(&settings, self.created_options()), settings)
+        let mut options = merge(&settings, self.created_options());
+        // The node's own limits and durability are meant for other channels. If the creator has chosen them, they are refused.
+        if chosen.key_mode() == Some(Keys::Latest) {
+            let retention = Retention::default();
+            options = merge(chosen, &LogOptions { retention, durability: Durability::Sync, ..options });
+        }
+        (options, settings)
     }
 
     /// Creates a channel with the given settings, and the node's defaults for the others. Succeeds also if the channel exists
@@ -28,7 +37,7 @@ impl NodeCore {
         let log = match count.and_then(|count| Partitions::new(count.get()).ok()) {
             Some(count) => {
                 self.check_expiry(&change.name, &change.settings, true)?;
-                self.create_partitions(&change.name, count, &options)?
+                self.create_partitions(&change.name, count, &options, &with_defaults)?
             }
             None => self.open_expiring(&change.name, &options, &with_defaults)?,
         };
@@ -38,7 +47,8 @@ impl NodeCore {
             .settings
             .iter()
             .any(|(setting, value)| setting.is_expiry() && expiry.get(setting).unwrap_or(u64::MAX) != value);
-        if merge(&change.settings, &actual.options) != actual.options || has_other_expiry {
+        let has_other_keys = change.settings.key_mode().is_some_and(|keys| keys != log.keys());
+        if merge(&change.settings, &actual.options) != actual.options || has_other_expiry || has_other_keys {
             let what = "the channel exists with other settings; nothing was changed";
             return Err(Error::new(ErrorKind::Exists, what).of(&change.name));
         }
@@ -60,8 +70,18 @@ impl NodeCore {
         check_compression(&merge(&change.settings, &LogOptions::default()))
             .map_err(|error| error.of(&change.name))?;
         self.check_expiry(&change.name, &change.settings, log.partitions().is_some())?;
-        if change.settings.is_empty() || change.settings.iter().any(|(setting, _)| !setting.is_expiry()) {
+        let keys = change.settings.key_mode();
+        if keys.is_some_and(|keys| (keys == Keys::Latest) != (log.keys() == Keys::Latest)) {
+            let what = "`--keys latest` is fixed when a channel is created; nothing was changed";
+            return Err(Error::new(ErrorKind::Denied, what).of(&change.name));
+        }
+        if change.settings.is_empty()
+            || change.settings.iter().any(|(setting, _)| Setting::ALL.contains(&setting))
+        {
             log.change_settings(&change.settings).map_err(|error| Error::from(error).of(&change.name))?;
+        }
+        if let Some(keys) = keys {
+            self.with_store(&change.name, |store| store.change_keys(&change.name, keys))?;
         }
         if change.settings.iter().any(|(setting, _)| setting.is_expiry()) {
             self.with_store(&change.name, |store| store.change_expiry(&change.name, &change.settings))?;
@@ -105,20 +125,27 @@ impl NodeCore {
         Ok(self.description(&log, settings(&log)?))
     }
 
-    /// As [`open_log`](Self::open_log). A new channel gets the expiry among `settings`.
+    /// As [`open_log`](Self::open_log). A new channel gets the expiry and the index among `settings`.
     pub(crate) fn open_expiring(
         &self,
         name: &ChannelName,
         options: &LogOptions,
         settings: &Settings,
     ) -> Result<Log, Error> {
-        if !settings.expires() {
+        if !settings.expires() && settings.key_mode().is_none() {
             return self.open_log(name, options);
         }
         if let Some(log) = self.with_store(name, |store| store.open_existing(name))? {
             return Ok(log);
         }
         self.check_expiry(name, settings, name.partition().is_some())?;
+        if name.partition().is_some() {
+            if let Some(count) = options.partitions.and_then(|count| Partitions::new(count.get()).ok()) {
+                self.create_partitions(&name.base(), count, options, settings)?;
+            }
+            return self.open_log(name, options);
+        }
+        check_keys(settings, options).map_err(|error| error.of(name))?;
         self.with_store(name, |store| store.create_expiring(name, options, settings))
     }
 
@@ -150,8 +177,12 @@ impl NodeCore {
         if !expiry.is_empty() {
             actual = actual.expire_idle(expiry.expires_idle()).expire_at(expiry.expires_at());
         }
+        if log.keys() != Keys::None {
+            actual = actual.keys(log.keys());
+        }
         let (options, default) = self.new_settings(log.name(), &Settings::default());
         let chosen = Settings::from(&options).expire_idle(default.expires_idle()).expire_at(None);
+        let chosen = chosen.keys(default.key_mode().unwrap_or_default());
         let defaults = actual.iter().filter(|(setting, value)| chosen.get(*setting) == Some(*value));
         Description {
             name: log.name().clone(),

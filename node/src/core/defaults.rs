@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use netchan_proto::settings::Setting;
-use netchan_proto::{ChannelName, LogOptions, Pattern, Settings, retirement};
+use netchan_proto::{ChannelName, Keys, LogOptions, Pattern, Settings, retirement};
 use netchan_store::Standby;
 
 use super::options::{MIN_IDLE, check_compression, merge};
@@ -85,6 +85,8 @@ fn check_one(text: &str, settings: &Settings, created: &LogOptions) -> Result<Pa
         "all partitions of a channel get the same settings; give the pattern without @"
     } else if settings.get(Setting::PARTITIONS).is_some_and(|count| count > 0) {
         "only the creator of a channel can give it partitions, since its senders must know of them"
+    } else if merge(settings, created).retention.is_latest() || settings.key_mode() == Some(Keys::Latest) {
+        "only the creator of a channel can have it keep the latest record of each key, since its senders must know of that"
     } else if settings.expires_at().is_some() {
         "a date of expiry would pass, and no channel could be created then; give an idle time"
     } else if settings.expires_idle().is_some_and(|idle| idle < MIN_IDLE) {

@@ -13,6 +13,7 @@ pub(crate) mod groups;
 pub(crate) mod held;
 pub(crate) mod job_records;
 pub mod location;
+mod lookups;
 pub mod node;
 pub(crate) mod options;
 mod random;

@@ -15,7 +15,8 @@ use netchan_proto::wire::{
     Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, Readers, ReadersReply,
 };
 use netchan_proto::{
-    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Timestamp, Token,
+    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Settings,
+    Timestamp, Token,
 };
 use netchan_store::bucket::{BucketMode, BucketRole, Replica};
 use netchan_store::{Log, LogError, LogOptions, Standby, Store, StoreError};
@@ -25,6 +26,7 @@ use crate::core::cluster::Cluster;
 use crate::core::config::NodeConfig;
 use crate::core::defaults::Defaults;
 use crate::core::groups::Groups;
+use crate::core::options::check_keys;
 use crate::core::random::Random;
 use crate::core::receivers::ReceiverRegistry;
 use crate::core::spare_port::SparePort;
@@ -475,9 +477,11 @@ impl NodeCore {
         name: &ChannelName,
         count: Partitions,
         options: &LogOptions,
+        settings: &Settings,
     ) -> Result<Log, Error> {
+        check_keys(settings, options).map_err(|error| error.of(name))?;
         self.with_store(name, |store| {
-            store.create_partitioned(name, count, options)?;
+            store.create_partitioned_with(name, count, options, settings.key_mode().unwrap_or_default())?;
             store.open_partition(&name.with_partition(0)?, options)
         })
     }

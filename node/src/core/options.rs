@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_proto::{LogOptions, Settings};
+use netchan_proto::{Keys, LogOptions, Settings};
 use netchan_store::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES};
 
 use crate::error::{Error, ErrorKind};
@@ -18,6 +18,15 @@ pub(crate) fn check_compression(options: &LogOptions) -> Result<(), Error> {
     let what =
         format!("this node was built without {} compression; nothing was changed", options.compression);
     Err(Error::new(ErrorKind::Unsupported, what))
+}
+
+/// Refuses the minimum of records that a creator has chosen beside [`Keys::Latest`]. Both are stored in one field, so the store cannot see it.
+pub(crate) fn check_keys(settings: &Settings, options: &LogOptions) -> Result<(), Error> {
+    if settings.key_mode() != Some(Keys::Latest) || options.retention.is_latest() {
+        return Ok(());
+    }
+    let what = "a channel with `--keys latest` cannot have a minimum of records; nothing was changed";
+    Err(Error::new(ErrorKind::Denied, what))
 }
 
 /// `options` with the given settings applied, within the limits that a log has.

@@ -17,6 +17,7 @@ pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
 mod lan;
 mod links;
+pub(crate) mod lookups;
 pub(crate) mod node_runtime;
 mod notices;
 pub(crate) mod pattern_driver;

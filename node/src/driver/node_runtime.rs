@@ -322,10 +322,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// True if this program holds the data directory, and serves its channels. Fails once a shutdown has begun.
     pub(crate) async fn holds(self: &Arc<Self>) -> Result<bool, Error> {
-        if self.stage() != Stage::Running {
-            return Err(was_shut_down());
-        }
+        self.check_running()?;
         self.serves_channels().await
+    }
+
+    /// Fails once the node takes no new handles.
+    pub(super) fn check_running(&self) -> Result<(), Error> {
+        if self.stage() == Stage::Running { Ok(()) } else { Err(was_shut_down()) }
     }
 
     /// Like [`holds`](Self::holds), for requests: publishers need them to find their channels during a shutdown.

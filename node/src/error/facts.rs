@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use netchan_proto::{ChannelName, ErrorCode, Holder, LogId, NodeId, Pattern};
 
 use super::Error;
@@ -48,6 +49,7 @@ pub(super) struct Facts {
     log: Option<LogId>,
     peer: Option<NodeId>,
     cause: Option<ErrorCause>,
+    deleted_key: Option<Bytes>,
     /// The text begins with the name of a channel or with a pattern.
     pub(super) begins_with_name: bool,
 }
@@ -133,6 +135,18 @@ impl Error {
     #[must_use]
     pub fn why(&self) -> Option<ErrorCause> {
         self.0.facts.cause
+    }
+
+    /// The key that a record [deletes](netchan_proto::NewRecord::deletion). Such a record has no value, so a receiver of values reports it
+    /// as [`ErrorKind::Decode`], and continues.
+    #[must_use]
+    pub fn deleted_key(&self) -> Option<&Bytes> {
+        self.0.facts.deleted_key.as_ref()
+    }
+
+    pub(crate) fn with_deleted_key(mut self, key: Option<Bytes>) -> Error {
+        self.0.facts.deleted_key = key;
+        self
     }
 
     /// Takes back [`about`](Self::about), for a program that names the subject itself.

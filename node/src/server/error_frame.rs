@@ -35,6 +35,7 @@ fn code_of(kind: ErrorKind) -> ErrorCode {
         ErrorKind::Deleted => ErrorCode::DELETED,
         ErrorKind::Superseded => ErrorCode::SUPERSEDED,
         ErrorKind::Forgotten => ErrorCode::FORGOTTEN,
+        ErrorKind::NoIndex => ErrorCode::NO_INDEX,
         ErrorKind::Unsupported => ErrorCode::UNSUPPORTED,
         ErrorKind::NoChannel => ErrorCode::NO_CHANNEL,
         ErrorKind::Partitioned { .. } => ErrorCode::PARTITIONED,

@@ -78,6 +78,11 @@ fn load_error(error: FilterBatchesError, from: Offset) -> LoadError {
     }
 }
 
+/// Reads only the batches that have the key which the filter requires, if the log has an index. Blocks.
+pub(super) fn read_by_key(filter: &Filter, log: &Log, from: Offset, max: usize) -> Option<Batches> {
+    log.read_key(filter.required_key()?, from, max)
+}
+
 /// Applies a filter to what was read from the disk at `from`. Blocks.
 pub(super) fn filter_part(
     filter: &Filter,

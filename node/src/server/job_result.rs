@@ -3,8 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use netchan_proto::wire::{Ends, ErrorFrame, Gap, Opened, PublishOpened, Reply, StreamId, Truncated};
-use netchan_proto::{Offset, ProducerId};
+use netchan_proto::wire::{Ends, ErrorFrame, Gap, Lookup, Opened, PublishOpened, Reply, StreamId, Truncated};
+use netchan_proto::{Offset, Position, ProducerId};
 use netchan_store::{ChannelUse, Claim, Log};
 
 use super::call_finder::FoundCalls;
@@ -25,6 +25,10 @@ pub(super) enum JobResult {
     Claimed(Result<Claimed, ErrorFrame>),
     /// A producer's note is stored, or a checkpoint of its log's producers. A stream's first note begins a use of the channel.
     Noted(Result<Option<ChannelUse>, ErrorFrame>),
+    /// The index was searched for the keys of an append, whose condition is now this position.
+    KeysChecked(Result<Position, ErrorFrame>),
+    /// A lookup needs another job.
+    LookupAgain(Box<Lookup>),
     /// A group of workers is open; `None` if the channel does not exist.
     Group(Result<Option<Arc<JobGroup>>, ErrorFrame>),
     /// A worker's answers are stored, and its next jobs read.

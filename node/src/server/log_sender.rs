@@ -25,7 +25,7 @@ use netchan_store::{Log, LogError, Part, TailRead, Watermark};
 
 pub(super) use self::waiting::Wait;
 use super::error_frame::error_frame;
-use super::filtering::{FilterState, LoadError, Loaded, filter_part, filter_tail_batch};
+use super::filtering::{FilterState, LoadError, Loaded, filter_part, filter_tail_batch, read_by_key};
 use super::job_result::JobResult;
 use super::read_memory::ReadPermit;
 use super::run::{BytePosition, Room, Run};
@@ -453,7 +453,12 @@ impl LogSender {
         };
         let (filter, budget) = (filter.filter().clone(), shared.budget.node().clone());
         shared.jobs.push_filtering(self.stream, move || {
-            let part = log.read_part(from.offset, from.skip, buffer).map_err(LoadError::Log);
+            let by_key =
+                (from.skip == 0).then(|| read_by_key(&filter, &log, from.offset, permit.size())).flatten();
+            let part = match by_key {
+                Some(batches) => Ok(Part::Batches(batches)),
+                None => log.read_part(from.offset, from.skip, buffer).map_err(LoadError::Log),
+            };
             let loaded = part.and_then(|part| filter_part(&filter, &log, from, part, &budget));
             let loaded = loaded.map(|loaded| match loaded {
                 Loaded::Part(part) => Loaded::Part(permit.keep_part(part)),

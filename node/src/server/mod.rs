@@ -15,7 +15,7 @@
 //! | `watch_stream` | a stream that reports which channels exist, and where they end |
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
 //! | `work`, `call_finder`, `outcomes` | what workers and callers need from the disk |
-//! | `requests`, `cursors` | handlers of requests with one reply |
+//! | `requests`, `cursors`, `lookups` | handlers of requests with one reply |
 //! | `visible` | lists of what the peer may see |
 //! | `connection_budget`, `read_memory` | the connection's part of the node's memory, and of that the part for reading logs |
 //! | `job_queue`, `job_result` | jobs that may block, and their results |
@@ -37,6 +37,7 @@ mod job_result;
 mod job_streams;
 mod log;
 mod log_sender;
+mod lookups;
 mod outcomes;
 mod publish_stream;
 mod read_memory;

@@ -18,7 +18,7 @@ use netchan_proto::batch::{Batch, BatchError, BatchStream, HEADER_LEN};
 use netchan_proto::conn::Window;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
-use netchan_proto::{ErrorCode, Instant, Offset};
+use netchan_proto::{ErrorCode, Instant, Offset, Position};
 use netchan_store::{AppendError, ChannelUse, Log, LogError, Watermark};
 
 use self::acks::{Acks, PendingAck};
@@ -68,7 +68,7 @@ struct Appender {
     refuse_at: Option<Instant>,
     /// A job stores a note; what came after it waits.
     is_noting: bool,
-    /// A job saves the log's producers; the postponed batch waits.
+    /// A job saves the log's producers, or checks the keys of an append; the postponed batch waits.
     is_saving: bool,
     /// The sequence of the next batch; `None` before the first.
     next_sequence: Option<u64>,
@@ -190,6 +190,18 @@ impl PublishStream {
             self.ready.set();
         }
         Step::Moved
+    }
+
+    /// The job is done that searches the index for the keys of an append.
+    pub(super) fn on_keys_checked(
+        &mut self,
+        checked: Result<Position, ErrorFrame>,
+        shared: &mut Shared,
+    ) -> Step {
+        if let (Ok(position), Some(Appender { atomic: Some(append), .. })) = (&checked, &mut self.appender) {
+            append.keys_unchanged = vec![*position];
+        }
+        self.on_noted(checked.map(|_| None), shared)
     }
 
     /// Handles PUBLISH_CLOSE.
@@ -422,7 +434,7 @@ impl Appender {
         let appended = match &self.atomic {
             None => self.log.append_batch(&self.claim, plain),
             Some(append) if append.count == header.record_count => {
-                self.log.append_atomic_batch(&self.claim, plain, append.if_next)
+                self.log.append_published(&self.claim, plain, append.if_next, &append.keys_unchanged)
             }
             Some(_) => {
                 return Err(ErrorFrame::new(
@@ -442,11 +454,21 @@ impl Appender {
                 self.postponed = Some(batch);
                 return Ok(self.log.poll_capacity(context).is_ready());
             }
+            Err(AppendError::Unchecked(check)) => {
+                (self.postponed, self.is_saving) = (Some(batch), true);
+                let log = self.log.clone();
+                shared
+                    .jobs
+                    .push(id, move || JobResult::KeysChecked(log.check_keys(&check).map_err(error_frame)));
+                return Ok(false);
+            }
             // The error ends the stream. Without the acknowledgements, the publisher could not tell which records the log has.
             Err(
                 AppendError::AtCeiling { .. }
                 | AppendError::NoSpace { .. }
                 | AppendError::Sealed { .. }
+                | AppendError::NoIndex
+                | AppendError::Keys { .. }
                 | AppendError::Superseded,
             ) if !self.acks.are_durable() && refuse_at.is_none_or(|at| now < at) => {
                 (self.postponed, self.acks.next_sync) = (Some(batch), now);

@@ -1,4 +1,4 @@
-//! Handlers of the requests that one frame answers: one arm of [`handle`] each, except for those in [`cursors`].
+//! Handlers of the requests that one frame answers: one arm of [`handle`] each, except for those in [`cursors`] and [`lookups`].
 //!
 //! What a request carries, its reply and the right it needs are in the table of `netchan_proto`'s `wire/table.rs`.
 
@@ -16,13 +16,16 @@ use netchan_proto::{ChannelName, ErrorCode, Permissions, Rights};
 use super::error_frame::stopping;
 use super::job_result::JobResult;
 use super::shared::Shared;
-use super::{cursors, visible};
+use super::{cursors, lookups, visible};
 use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
 use crate::target::Names;
 
 /// Starts a job that handles the peer's request.
 pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
+    if let Request::Lookup(asked) = request {
+        return lookups::start(shared, stream, asked);
+    }
     if matches!(request, Request::FreePort(_)) && !shared.connection.is_trusted() {
         return shared.refuse(stream, keeps_port());
     }

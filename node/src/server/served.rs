@@ -23,7 +23,7 @@ use super::read_streams::ReadStreams;
 use super::shared::{Shared, Step};
 use super::watch_stream::WatchStream;
 use super::work_stream::WorkStream;
-use super::{log, requests};
+use super::{log, lookups, requests};
 use crate::core::budget::{ConnectionPermit, Rejected, TOO_MANY_HANDSHAKES};
 use crate::core::node::NodeCore;
 use crate::core::tally::Counted;
@@ -91,6 +91,7 @@ impl Served {
             node: node.clone(),
             connection: Connection::new(config, now)
                 .serving_appends()
+                .serving_key_conditions()
                 .serving_ends()
                 .serving_compression()
                 .accept(Arc::clone(&tokens.granted)),
@@ -296,6 +297,10 @@ impl Served {
             }
             (JobResult::Claimed(claimed), _, Some(publisher)) => publisher.on_claimed(claimed, shared),
             (JobResult::Noted(noted), _, Some(publisher)) => publisher.on_noted(noted, shared),
+            (JobResult::KeysChecked(checked), _, Some(publisher)) => {
+                publisher.on_keys_checked(checked, shared)
+            }
+            (JobResult::LookupAgain(asked), ..) => return lookups::queue(shared, stream, *asked),
             (JobResult::Group(group), ..) => return self.job_streams.on_group(stream, group, shared),
             (JobResult::Worked(worked), ..) => return self.job_streams.on_worked(stream, worked, shared),
             (JobResult::FoundCalls(found), ..) => return self.job_streams.on_found(stream, found, shared),

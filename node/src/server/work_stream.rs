@@ -12,8 +12,8 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Answer, Assigned, MessageFlow, RestoredAt, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::limits::SMALL_WINDOW;
 use netchan_proto::wire::{CursorKey, End, ErrorFrame, Opened, ReaderKind, StreamId, Work};
-use netchan_proto::{ErrorCode, Instant, Offset};
-use netchan_store::{Log, LogError, Store, Watermark};
+use netchan_proto::{ErrorCode, Instant, Keys, Offset};
+use netchan_store::{Log, LogError, Store, StoreError, Watermark};
 
 use super::error_frame::error_frame;
 use super::job_result::JobResult;
@@ -42,6 +42,10 @@ pub(super) fn open_group(
 ) -> Result<Option<Arc<JobGroup>>, ErrorFrame> {
     let Some(store) = node.store() else { return Ok(None) };
     let Some(log) = store.open_existing(&key.channel).map_err(error_frame)? else { return Ok(None) };
+    if log.keys() == Keys::Latest {
+        let why = "a channel with `--keys latest` cannot have workers, since a record that it moves would be a new job";
+        return Err(error_frame(StoreError::Keys { why }));
+    }
     let wall = node.clock();
     let at = RestoredAt { now, wall, uptime: wall.since(node.stats().started()), lost: None };
     node.groups().open(store, &log, key, at, may_take).map(Some).map_err(error_frame)

@@ -3,7 +3,7 @@
 //! Callers, nodes and copies move values and add headers to them, without the key that encrypting them again would take. The
 //! headers are only hints: a wrong one leads to a binding with which the value does not decrypt.
 
-use netchan_proto::batch::known_headers::{CALL, DEADLINE};
+use netchan_proto::batch::known_headers::{CALL, DEADLINE, MOVED};
 use netchan_proto::batch::record::Headers;
 use netchan_proto::{ChannelName, Pattern, RecordRef};
 
@@ -35,8 +35,14 @@ pub(super) fn trace<'a>(
         if at.is_result {
             continue;
         }
-        let steps =
-            [at.call(), at.dead_job(), at.result(), at.earlier_result(origins), at.collected(origins)];
+        let steps = [
+            at.call(),
+            at.moved(),
+            at.dead_job(),
+            at.result(),
+            at.earlier_result(origins),
+            at.collected(origins),
+        ];
         for step in steps.into_iter().flatten().chain(origins.iter().filter_map(|origin| at.copied(origin))) {
             if found.len() < MAX_BINDINGS && !found.contains(&step) {
                 found.push(step);
@@ -53,6 +59,12 @@ impl<'a> Binding<'a> {
         take(&mut headers, CALL);
         take(&mut headers, DEADLINE);
         headers.is_empty().then(|| Binding { headers, ..self.clone() })
+    }
+
+    /// NC-VAL-026
+    fn moved(&self) -> Option<Binding<'a>> {
+        let label = Headers::decode(self.headers).last().filter(|(name, _)| *name == MOVED)?;
+        Some(Binding { headers: &self.headers[..self.headers.len() - encoded_len(label)], ..self.clone() })
     }
 
     /// NC-VAL-019

@@ -367,6 +367,10 @@ impl<T: 'static> Form<T> {
     #[inline]
     pub(crate) fn decode(&self, record: &Record, channel: &ChannelName) -> Result<T, Error> {
         let Steps { codec, transforms, .. } = &*self.0;
+        // Some codecs would make a value of its empty payload.
+        if record.is_deletion() {
+            return Err(deletion_error(record, channel));
+        }
         let decoded = match transforms.is_empty() {
             true => codec.decode(&record.payload),
             false => codec.decode(&self.restore(record, channel)?),
@@ -417,6 +421,13 @@ pub(crate) fn not_encrypted(channel: &ChannelName) -> Error {
 
 fn encode_error(channel: &ChannelName, (name, error): Failure<'_>) -> Error {
     Error::new(ErrorKind::Encode, format!("the value was not sent: {name}: {error}")).of(channel)
+}
+
+#[cold]
+fn deletion_error(record: &Record, channel: &ChannelName) -> Error {
+    let offset = record.offset;
+    let text = format!("the record at offset {offset} deletes its key, and has no value");
+    Error::new(ErrorKind::Decode { offset }, text).of(channel).with_deleted_key(record.key().cloned())
 }
 
 fn decode_error(record: &Record, channel: &ChannelName, (name, error): Failure<'_>) -> Error {

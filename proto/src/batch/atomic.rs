@@ -3,8 +3,8 @@
 use super::builder::BatchBuilder;
 use super::header::{PRODUCER_PREFIX, RECORD_PREFIX};
 use super::record::{RecordRef, RecordTooLarge};
-use crate::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_BODY};
-use crate::types::{Offset, ProducerId, Timestamp};
+use crate::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_BODY, MAX_CONDITION_KEYS};
+use crate::types::{Offset, Position, ProducerId, Timestamp};
 
 const _: () = assert!(MAX_APPEND + PRODUCER_PREFIX == MAX_BODY);
 
@@ -15,6 +15,7 @@ pub struct AtomicBatch {
     builder: Option<BatchBuilder>,
     producer: Option<(ProducerId, u64)>,
     bytes: usize,
+    keys_unchanged: Vec<Position>,
 }
 
 /// The reason why a record does not fit an [`AtomicBatch`].
@@ -27,6 +28,11 @@ pub enum AppendTooLarge {
     /// The records together exceed a limit.
     #[error("an append has at most {MAX_BATCH_RECORDS} records and {MAX_APPEND} bytes; nothing was appended")]
     Batch,
+    /// The append depends on too many keys or positions.
+    #[error(
+        "an append can depend on at most {MAX_CONDITION_KEYS} keys and as many positions; nothing was appended"
+    )]
+    Condition,
 }
 
 impl AtomicBatch {
@@ -53,6 +59,55 @@ impl AtomicBatch {
         builder.push(Timestamp(i64::try_from(count).unwrap_or(i64::MAX)), record);
         self.bytes = bytes;
         Ok(())
+    }
+
+    /// Has the records stored only if none of their keys has a record at or after this position. With several calls, that must hold for
+    /// each position.
+    ///
+    /// # Errors
+    /// [`AppendTooLarge::Condition`]: the batch is unchanged.
+    pub fn if_keys_unchanged(&mut self, position: Position) -> Result<(), AppendTooLarge> {
+        if self.keys_unchanged.contains(&position) {
+            return Ok(());
+        }
+        if self.keys_unchanged.len() == MAX_CONDITION_KEYS {
+            return Err(AppendTooLarge::Condition);
+        }
+        self.keys_unchanged.push(position);
+        Ok(())
+    }
+
+    /// The positions of its [condition](Self::if_keys_unchanged).
+    pub fn keys_unchanged(&self) -> &[Position] {
+        &self.keys_unchanged
+    }
+
+    /// Replaces the positions of its condition by one that means the same.
+    #[doc(hidden)]
+    pub fn set_keys_unchanged(&mut self, position: Position) {
+        self.keys_unchanged = vec![position];
+    }
+
+    /// The different keys of its records.
+    ///
+    /// # Errors
+    /// [`AppendTooLarge::Condition`] if they are too many for a condition.
+    pub fn condition_keys(&self) -> Result<Vec<&[u8]>, AppendTooLarge> {
+        let mut keys = Vec::new();
+        for key in self.records().filter_map(|record| record.key) {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+            if keys.len() > MAX_CONDITION_KEYS {
+                return Err(AppendTooLarge::Condition);
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Iterates over the records.
+    pub fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
+        self.builder.iter().flat_map(BatchBuilder::records)
     }
 
     /// The number of records.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::header::BatchHeader;
-use super::record::{AsRecord, Headers, NO_KEY, Record, RecordRef, TAGGED, take_word};
+use super::record::{AsRecord, Headers, Record, RecordRef, take_parts, take_word};
 use crate::holder::Holder;
 use crate::types::{ChannelName, Offset, Timestamp};
 
@@ -116,15 +116,7 @@ impl<'a> Iterator for BorrowedRecords<'a> {
         let (index, bytes) = (self.numbering.indices.next()?, &mut self.bytes);
         let (length, time_delta) = (take_word(bytes)?, take_word(bytes)?);
         let offset_delta = if self.numbering.sparse { take_word(bytes)? } else { index };
-        let mut payload = bytes.split_off(..(length & !TAGGED) as usize)?;
-        let (mut key, mut headers) = (None, &[][..]);
-        if length & TAGGED != 0 {
-            let (key_len, headers_len) = (take_word(&mut payload)?, take_word(&mut payload)?);
-            if key_len != NO_KEY {
-                key = payload.split_off(..key_len as usize);
-            }
-            headers = payload.split_off(..headers_len as usize)?;
-        }
+        let RecordRef { payload, key, headers } = take_parts(bytes, length)?;
         let offset = self.numbering.base_offset.plus(offset_delta.into());
         let timestamp = self.numbering.base_time.plus_nanos(time_delta.into());
         Some(BorrowedRecord { offset, timestamp, payload, key, headers, holder: self.holder })

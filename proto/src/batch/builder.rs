@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::compression::Compression;
 use super::digest::Digest;
 use super::header::{BatchHeader, BatchKind, HEADER_LEN, PRODUCER_PREFIX, RECORD_PREFIX};
-use super::record::{NO_KEY, RecordRef, TAG_PREFIX, TAGGED};
+use super::record::{NO_KEY, RecordRef, TAG_PREFIX, TAGGED, take_parts, take_word};
 use crate::crc::crc32c;
 use crate::limits::{BATCH_TARGET, MAX_BATCH_RECORDS};
 use crate::types::{Epoch, Offset, ProducerId, Timestamp};
@@ -115,6 +115,18 @@ impl BatchBuilder {
         (self.base_offset, self.base_time) = (offset, time);
     }
 
+    pub(super) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
+        let mut rest = &self.buffer[self.records_at()..];
+        std::iter::from_fn(move || {
+            let (length, _time) = (take_word(&mut rest)?, take_word(&mut rest)?);
+            take_parts(&mut rest, length)
+        })
+    }
+
+    fn records_at(&self) -> usize {
+        HEADER_LEN + if self.producer.is_some() { PRODUCER_PREFIX } else { 0 }
+    }
+
     /// The number of records.
     pub fn len(&self) -> usize {
         self.count as usize
@@ -191,7 +203,7 @@ impl BatchBuilder {
 
     /// Returns the compression that was applied.
     fn compress(&mut self, compression: Compression) -> Compression {
-        let records = HEADER_LEN + if self.producer.is_some() { PRODUCER_PREFIX } else { 0 };
+        let records = self.records_at();
         let Ok(raw_len) = u32::try_from(self.buffer.len() - records) else { return Compression::None };
         if compression == Compression::None {
             return compression;

@@ -229,7 +229,15 @@ pub struct RecordView<'a> {
     tags_len: usize,
 }
 
-impl RecordView<'_> {
+impl<'a> RecordView<'a> {
+    /// The record's key.
+    #[must_use]
+    #[inline]
+    pub fn key(&self) -> Option<&'a [u8]> {
+        let at = self.start + TAG_PREFIX;
+        (self.key_len != NO_KEY).then(|| &self.body[at..at + self.key_len as usize])
+    }
+
     /// The record, which shares the batch's memory.
     #[must_use]
     #[inline(always)]

@@ -1,11 +1,13 @@
-//! Record headers with a common meaning: `event-time`, `content-type` (spec/16-values.md) and `deadline`, `call` and
-//! `job-delay` (spec/23-workers.md).
+//! Record headers with a common meaning: `event-time`, `content-type` (spec/16-values.md), `deadline`, `call` and
+//! `job-delay` (spec/23-workers.md), and `netchan-deleted` and `netchan-moved` (spec/33-keys.md).
 //!
 //! Nodes store and forward them like any other header.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::record::{Headers, NewRecord, Record};
 use crate::types::Timestamp;
@@ -20,6 +22,11 @@ pub const CALL: &str = "call";
 pub const JOB_DELAY: &str = "job-delay";
 /// The header for the payload's MIME type.
 pub const CONTENT_TYPE: &str = "content-type";
+
+/// The header of a record that deletes its key. Its value means nothing.
+pub const DELETED: &str = "netchan-deleted";
+/// The last header of a record that was moved by the cleaning of its channel. It has the record's original time.
+pub const MOVED: &str = "netchan-moved";
 
 /// Which call a job belongs to: the value of its header [`CALL`].
 ///
@@ -59,6 +66,17 @@ impl FromStr for CallId {
 }
 
 impl NewRecord {
+    /// A record that deletes `key`: lookups then find neither it nor the key's earlier records. Receivers get it like any other.
+    ///
+    /// ```
+    /// use netchan_proto::NewRecord;
+    /// assert!(NewRecord::deletion("ann").headers().is_deletion());
+    /// ```
+    #[must_use]
+    pub fn deletion(key: impl Into<Bytes>) -> NewRecord {
+        NewRecord::default().key(key).header(DELETED, "")
+    }
+
     /// Sets the header [`EVENT_TIME`]: when the event that the record describes happened. The log adds its
     /// own timestamp in any case. Filters can use the header: `header.event-time >= 2026-01-01T00:00:00Z`.
     ///
@@ -87,6 +105,12 @@ impl NewRecord {
 }
 
 impl<'a> Headers<'a> {
+    /// Returns true if there is a header [`DELETED`].
+    #[must_use]
+    pub fn is_deletion(&self) -> bool {
+        self.get(DELETED).is_some()
+    }
+
     /// The time in the first [`DEADLINE`] header. `None` if there is none or it is not a valid time.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
@@ -120,6 +144,20 @@ impl<'a> Headers<'a> {
 }
 
 impl Record {
+    /// Returns true if the record [deletes its key](NewRecord::deletion).
+    #[must_use]
+    pub fn is_deletion(&self) -> bool {
+        self.key().is_some() && self.headers().is_deletion()
+    }
+
+    /// The time at which the log first took the record. It is earlier than [`timestamp`](Record::timestamp) if a channel that keeps only
+    /// the [latest](crate::Keys::Latest) records has moved it.
+    #[must_use]
+    pub fn first_timestamp(&self) -> Timestamp {
+        let moved = self.headers().get(MOVED).and_then(|time| std::str::from_utf8(time).ok());
+        moved.and_then(Timestamp::from_rfc3339).unwrap_or(self.timestamp)
+    }
+
     /// The time of the event that the record describes, if its sender set it ([`NewRecord::event_time`]).
     /// `None` if the header is missing or invalid. The log's own time is [`timestamp`](Record::timestamp).
     #[must_use]

@@ -25,6 +25,21 @@ pub(super) fn take_word(bytes: &mut &[u8]) -> Option<u32> {
     Some(u32::from_le_bytes(*word))
 }
 
+/// Takes the key, headers and payload of a record whose length field is `length`.
+#[inline(always)]
+pub(super) fn take_parts<'a>(bytes: &mut &'a [u8], length: u32) -> Option<RecordRef<'a>> {
+    let mut payload = bytes.split_off(..(length & !TAGGED) as usize)?;
+    let (mut key, mut headers) = (None, &[][..]);
+    if length & TAGGED != 0 {
+        let (key_len, headers_len) = (take_word(&mut payload)?, take_word(&mut payload)?);
+        if key_len != NO_KEY {
+            key = payload.split_off(..key_len as usize);
+        }
+        headers = payload.split_off(..headers_len as usize)?;
+    }
+    Some(RecordRef { payload, key, headers })
+}
+
 /// A record that was read from a channel. Payload, key and headers are slices of the buffer that was read.
 ///
 /// `Debug` shows the lengths of payload and key and the names of the headers, never their content, which may be secret.

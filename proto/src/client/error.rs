@@ -76,6 +76,9 @@ pub enum ClientError {
     /// The node is older than atomic appends.
     #[error("the node does not support atomic appends; upgrade it")]
     NoAppends,
+    /// The node is older than appends that depend on their keys.
+    #[error("the node does not support conditions on keys; upgrade it")]
+    NoKeyConditions,
 }
 
 impl ClientError {

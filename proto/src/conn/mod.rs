@@ -150,6 +150,7 @@ pub struct Connection {
     peer_serves: Serves,
     serves_appends: bool,
     serves_ends: bool,
+    serves_key_conditions: bool,
     serves_compression: bool,
     /// Streams that were not sent because the peer does not serve their type, until that is reported.
     unserved: VecDeque<(StreamId, FrameType)>,
@@ -179,6 +180,7 @@ impl Connection {
             peer_serves: Serves::default(),
             serves_appends: false,
             serves_ends: false,
+            serves_key_conditions: false,
             serves_compression: false,
             unserved: VecDeque::new(),
             shared: SharedCredit::default(),

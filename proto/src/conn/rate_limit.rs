@@ -5,7 +5,7 @@ use crate::types::Instant;
 use crate::wire::{FrameType, Reply};
 
 /// Whether frames of this type count against the limit. CURSOR_COMMIT does not, because receivers commit as
-/// fast as they read.
+/// fast as they read. Nor does LOOKUP, which is how a client reads; the limit of streams bounds those under way.
 pub(super) fn is_limited(kind: FrameType) -> bool {
     match kind {
         FrameType::PING
@@ -14,7 +14,7 @@ pub(super) fn is_limited(kind: FrameType) -> bool {
         | FrameType::CLOSE
         | FrameType::PUBLISH_NOTE
         | FrameType::PUBLISH_CLOSE => true,
-        FrameType::CURSOR_COMMIT => false,
+        FrameType::CURSOR_COMMIT | FrameType::LOOKUP => false,
         kind => kind.access().is_some() || kind.is_ignorable(),
     }
 }

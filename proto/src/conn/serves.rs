@@ -21,6 +21,14 @@ impl Connection {
         self
     }
 
+    /// Has the handshake announce that an append may depend on its keys. The owner must then check
+    /// [`Append::keys_unchanged`](crate::wire::Append::keys_unchanged).
+    #[must_use]
+    pub fn serving_key_conditions(mut self) -> Connection {
+        self.serves_key_conditions = true;
+        self
+    }
+
     /// Has the handshake announce WATCH_ENDS. The owner must then handle [`Event::WatchEndsRequest`].
     #[must_use]
     pub fn serving_ends(mut self) -> Connection {
@@ -36,7 +44,8 @@ impl Connection {
     }
 
     pub(super) fn own_serves(&self) -> Serves {
-        let mut serves = Serves { appends: self.serves_appends, ..Serves::of_this_build() };
+        let (appends, key_conditions) = (self.serves_appends, self.serves_key_conditions);
+        let mut serves = Serves { appends, key_conditions, ..Serves::of_this_build() };
         serves.types.extend(self.serves_ends.then_some(FrameType::WATCH_ENDS));
         if self.serves_compression {
             serves

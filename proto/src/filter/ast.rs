@@ -32,6 +32,14 @@ impl Ast {
     pub(super) fn elements(&self, span: Span) -> &[u16] {
         &self.elements[span.range()]
     }
+
+    pub(super) fn required_key(&self, node: NodeId) -> Option<&[u8]> {
+        match self.nodes[usize::from(node)] {
+            Node::And(left, right) => self.required_key(left).or_else(|| self.required_key(right)),
+            Node::Compare(Field::Key, Order::Equal, Literal::Text(key)) => Some(self.bytes(key)),
+            _ => None,
+        }
+    }
 }
 
 /// The index of a node.

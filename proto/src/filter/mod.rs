@@ -171,6 +171,11 @@ impl Filter {
         self.ast.reads_payload
     }
 
+    /// The key that each matching record has, if the filter requires one, as `key == 'ann' and size > 0` does.
+    pub fn required_key(&self) -> Option<&[u8]> {
+        self.ast.required_key(self.ast.root)
+    }
+
     /// The tests of which the filter consists, from left to right.
     pub fn terms(&self) -> Vec<terms::Term> {
         let mut all = Vec::new();

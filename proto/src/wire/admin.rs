@@ -2,7 +2,7 @@
 
 use nom::number::complete::{le_u8, le_u64};
 
-use super::parse::{FieldError, Parsed, Put, bytes8, fail, invalid, log, name, offset, text, timestamp};
+use super::parse::{FieldError, Parsed, Put, fail, invalid, log, maybe_content, name, offset, timestamp};
 use crate::batch::digest::Digest;
 use crate::limits::MAX_SETTINGS;
 use crate::settings::{Setting, Settings};
@@ -156,13 +156,7 @@ impl Description {
             (_, digest) => digest,
         };
         let (input, name) = name(input)?;
-        let (input, content) = match bytes8(input)? {
-            (input, []) => (input, None),
-            (input, bytes) => match text(bytes, "content")?.parse() {
-                Ok(content) => (input, Some(content)),
-                Err(_) => return invalid("content"),
-            },
-        };
+        let (input, content) = maybe_content(input)?;
         let (rest, settings) = settings(input, Unknown::Skipped)?;
         let entries = input.get(1..input.len() - rest.len()).unwrap_or_default();
         let defaults = entries.chunks_exact(9).find(|entry| entry[0] == DEFAULTS);

@@ -2,9 +2,7 @@
 
 use nom::number::complete::{le_u16, le_u64};
 
-use super::parse::{
-    Parsed, Put, bytes8, epoch, flag, invalid, log, maybe_name, name, offset, text, timestamp,
-};
+use super::parse::{Parsed, Put, bytes8, flag, invalid, maybe_name, name, position, text, timestamp};
 use super::request::LogInfo;
 use super::start::Start;
 use crate::cursor::{CursorName, Positions};
@@ -55,12 +53,12 @@ fn positions(input: &[u8]) -> Parsed<'_, Positions> {
     let room = usize::from(count).min(input.len() / POSITION_LEN);
     let mut positions: Vec<Position> = Vec::with_capacity(room);
     for _ in 0..count {
-        let position;
-        (input, position) = one_position(input)?;
-        if positions.last().is_some_and(|before| before.log >= position.log) {
+        let next;
+        (input, next) = position(input)?;
+        if positions.last().is_some_and(|before| before.log >= next.log) {
             return invalid("order");
         }
-        positions.push(position);
+        positions.push(next);
     }
     match Positions::new(positions) {
         Ok(positions) => Ok((input, positions)),
@@ -68,20 +66,9 @@ fn positions(input: &[u8]) -> Parsed<'_, Positions> {
     }
 }
 
-fn one_position(input: &[u8]) -> Parsed<'_, Position> {
-    let (input, log) = log(input)?;
-    let (input, epoch) = epoch(input)?;
-    let (input, offset) = offset(input)?;
-    Ok((input, Position { log, epoch, offset }))
-}
-
 fn put_positions(positions: &Positions, out: &mut Vec<u8>) {
     out.u16(u16::try_from(positions.len()).unwrap_or(u16::MAX)); // there are at most MAX_CURSOR_POSITIONS
-    for position in positions.iter() {
-        out.all(&position.log.0);
-        out.u32(position.epoch.0);
-        out.offset(position.offset);
-    }
+    positions.iter().for_each(|position| out.position(position));
 }
 
 /// Bit 0 of the flags of CURSOR_TAKE and CURSOR_SET: create the cursor.

@@ -13,6 +13,7 @@
 //! | `stream`, `start` | receiving a channel, and the position to start from |
 //! | `publish` | publishing to a channel |
 //! | `request` | STAT, LIST, SEAL, DELETE |
+//! | `lookup` | records by their keys |
 //! | `cursor`, `deletions` | cursors; pattern cursors, and the list of deleted logs |
 //! | `members`, `message_part` | the members of a cluster, their datagrams and long messages |
 //! | `admin` | creating and describing channels, and changing their settings |
@@ -34,6 +35,7 @@ mod deletions;
 mod ends;
 mod frame;
 mod handshake;
+mod lookup;
 mod members;
 mod message;
 mod message_part;
@@ -62,6 +64,7 @@ pub use frame::{FRAME_HEADER_LEN, FrameError, FrameHeader, FrameType, PREFACE, S
 pub use handshake::{
     Auth, AuthMethod, Hello, MAX_VERSIONS, Reject, Relayed, RelayedToken, Roles, VERSION, Welcome,
 };
+pub use lookup::{FoundRecord, Lookup, LookupReply, Select};
 pub use members::{Datagrams, ListMembers, MemberInfo, MemberState, MembersReply};
 pub use message::{DATA_PREFIX_LEN, data_prefix};
 pub use message_part::MessagePart;

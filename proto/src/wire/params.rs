@@ -2,19 +2,20 @@
 //!
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
-//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`] and [`APPENDS`].
+//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`], [`APPENDS`], [`CODECS`], [`KEY_CONDITIONS`] and
+//! [`KEYS_UNCHANGED`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
 
 use super::admin::{Unknown, put_settings, settings};
-use super::parse::{FieldError, Parsed, Put, fail, text};
+use super::parse::{FieldError, Parsed, Put, fail, position, text};
 use super::token_rights::TokenRights;
 use crate::batch::compression::Compression;
-use crate::limits::MAX_PEER_TEXT;
+use crate::limits::{MAX_CONDITION_KEYS, MAX_PEER_TEXT};
 use crate::partition::Partitions;
 use crate::settings::Settings;
-use crate::types::{Content, Hash, Offset};
+use crate::types::{Content, Hash, Offset, Position};
 
 /// The bit of an id that forbids ignoring the parameter.
 const CRITICAL: u16 = 1 << 15;
@@ -47,6 +48,21 @@ const APPENDS: u16 = 0x0017;
 /// In SERVES: the codecs of published batches.
 const CODECS: u16 = 0x0018;
 
+/// The node checks [`KEYS_UNCHANGED`]. In SERVES; its value is ignored.
+const KEY_CONDITIONS: u16 = 0x0019;
+
+/// The positions since which the keys of an append must be unchanged. In APPEND. It is critical, since a node that skipped it would store
+/// the records in any case.
+const KEYS_UNCHANGED: u16 = CRITICAL | 0x001A;
+
+/// The parameters of SERVES.
+#[derive(Debug, Default)]
+pub(super) struct ServesParams {
+    pub(super) appends: bool,
+    pub(super) codecs: Vec<Compression>,
+    pub(super) key_conditions: bool,
+}
+
 /// The parameters of RELAYED.
 #[derive(Debug, Default)]
 pub(super) struct RelayedParams {
@@ -69,21 +85,28 @@ pub(super) fn params(input: &[u8]) -> Parsed<'_, ()> {
     walk(input, |_, _| Ok(()))
 }
 
-/// Like [`params`], but returns whether SERVES declares appends, and its codecs.
-pub(super) fn serves_params(input: &[u8]) -> Parsed<'_, (bool, Vec<Compression>)> {
-    let (mut appends, mut codecs) = (false, Vec::new());
+/// Like [`params`], but returns those of SERVES.
+pub(super) fn serves_params(input: &[u8]) -> Parsed<'_, ServesParams> {
+    let mut params = ServesParams::default();
     let (input, ()) = walk(input, |id, bytes| {
-        appends |= id == APPENDS;
-        if id == CODECS {
-            codecs = bytes.iter().copied().filter_map(Compression::from_code).collect();
+        match id {
+            APPENDS => params.appends = true,
+            CODECS => params.codecs = bytes.iter().copied().filter_map(Compression::from_code).collect(),
+            KEY_CONDITIONS => params.key_conditions = true,
+            _ => {}
         }
         Ok(())
     })?;
-    Ok((input, (appends, codecs)))
+    Ok((input, params))
 }
 
 /// Appends the parameters of SERVES.
-pub(super) fn put_serves_params(appends: bool, codecs: &[Compression], out: &mut Vec<u8>) {
+pub(super) fn put_serves_params(
+    appends: bool,
+    codecs: &[Compression],
+    key_conditions: bool,
+    out: &mut Vec<u8>,
+) {
     if appends {
         out.u16(APPENDS);
         out.bytes16(&[]);
@@ -91,6 +114,40 @@ pub(super) fn put_serves_params(appends: bool, codecs: &[Compression], out: &mut
     if !codecs.is_empty() {
         out.u16(CODECS);
         out.bytes16(&codecs.iter().map(|codec| codec.code()).collect::<Vec<_>>());
+    }
+    if key_conditions {
+        out.u16(KEY_CONDITIONS);
+        out.bytes16(&[]);
+    }
+}
+
+/// Like [`params`], but returns the positions in APPEND since which its keys must be unchanged.
+pub(super) fn append_params(input: &[u8]) -> Parsed<'_, Vec<Position>> {
+    let mut found = None;
+    let (input, ()) = walk_known(input, &[KEYS_UNCHANGED], |id, mut bytes| {
+        if id != KEYS_UNCHANGED {
+            return Ok(());
+        }
+        let mut positions = Vec::new();
+        while let Ok((rest, next)) = position(bytes) {
+            positions.push(next);
+            bytes = rest;
+        }
+        if !bytes.is_empty() || !(1..=MAX_CONDITION_KEYS).contains(&positions.len()) {
+            return Err(nom::Err::Error(FieldError::Invalid("positions")));
+        }
+        once(&mut found, positions, "positions")
+    })?;
+    Ok((input, found.unwrap_or_default()))
+}
+
+/// Appends the positions since which the keys of an append must be unchanged, if there are any.
+pub(super) fn put_append_params(positions: &[Position], out: &mut Vec<u8>) {
+    if !positions.is_empty() {
+        let mut value = Vec::new();
+        positions.iter().for_each(|position| value.position(*position));
+        out.u16(KEYS_UNCHANGED);
+        out.bytes16(&value);
     }
 }
 

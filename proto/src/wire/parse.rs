@@ -11,7 +11,7 @@ use nom::number::complete::{le_u8, le_u16, le_u32, le_u64};
 use crate::batch::digest::Digest;
 use crate::error_code::ErrorCode;
 use crate::filter::FilterError;
-use crate::types::{ChannelName, Durability, Epoch, LogId, Offset, Timestamp};
+use crate::types::{ChannelName, Content, Durability, Epoch, LogId, Offset, Position, Timestamp};
 
 /// The result of a parser.
 pub(super) type Parsed<'a, T> = nom::IResult<&'a [u8], T, FieldError>;
@@ -99,6 +99,17 @@ pub(super) fn maybe_name(input: &[u8]) -> Parsed<'_, Option<ChannelName>> {
     match input {
         [0, rest @ ..] => Ok((rest, None)),
         _ => name(input).map(|(input, name)| (input, Some(name))),
+    }
+}
+
+/// Parses an optional payload format. A zero byte means "none".
+pub(super) fn maybe_content(input: &[u8]) -> Parsed<'_, Option<Content>> {
+    match bytes8(input)? {
+        (input, []) => Ok((input, None)),
+        (input, bytes) => match text(bytes, "content")?.parse() {
+            Ok(content) => Ok((input, Some(content))),
+            Err(_) => invalid("content"),
+        },
     }
 }
 
@@ -205,6 +216,13 @@ pub(super) fn offset(input: &[u8]) -> Parsed<'_, Offset> {
     le_u64(input).map(|(input, offset)| (input, Offset(offset)))
 }
 
+pub(super) fn position(input: &[u8]) -> Parsed<'_, Position> {
+    let (input, log) = log(input)?;
+    let (input, epoch) = epoch(input)?;
+    let (input, offset) = offset(input)?;
+    Ok((input, Position { log, epoch, offset }))
+}
+
 /// Parses an optional offset.
 pub(super) fn maybe_offset(input: &[u8]) -> Parsed<'_, Option<Offset>> {
     offset(input).map(|(input, offset)| (input, (offset != Offset::NONE).then_some(offset)))
@@ -241,6 +259,12 @@ pub(super) trait Put {
 
     fn offset(&mut self, offset: Offset) {
         self.u64(offset.0);
+    }
+
+    fn position(&mut self, position: Position) {
+        self.all(&position.log.0);
+        self.u32(position.epoch.0);
+        self.offset(position.offset);
     }
 
     fn timestamp(&mut self, time: Timestamp) {

@@ -3,7 +3,7 @@
 use nom::number::complete::le_u32;
 
 use super::frame::FrameType;
-use super::params::{put_serves_params, serves_params};
+use super::params::{ServesParams, put_serves_params, serves_params};
 use super::parse::{Parsed, Put, array, bytes8};
 use crate::batch::compression::Compression;
 use crate::limits::MAX_MATCHES;
@@ -23,6 +23,8 @@ pub struct Serves {
     pub appends: bool,
     /// The codecs with which publishers may compress their batches.
     pub codecs: Vec<Compression>,
+    /// True if an APPEND may depend on its keys.
+    pub key_conditions: bool,
 }
 
 impl Serves {
@@ -39,7 +41,7 @@ impl Serves {
         let (input, types) = bytes8(input)?;
         let (input, channels) = le_u32(input)?;
         let (input, node) = array(input)?;
-        let (input, (appends, codecs)) = serves_params(input)?;
+        let (input, ServesParams { appends, codecs, key_conditions }) = serves_params(input)?;
         Ok((
             input,
             Serves {
@@ -48,6 +50,7 @@ impl Serves {
                 node: NodeId(node),
                 appends,
                 codecs,
+                key_conditions,
             },
         ))
     }
@@ -57,6 +60,6 @@ impl Serves {
         out.bytes8(&types);
         out.u32(self.channels);
         out.all(&self.node.0);
-        put_serves_params(self.appends, &self.codecs, out);
+        put_serves_params(self.appends, &self.codecs, self.key_conditions, out);
     }
 }

@@ -15,6 +15,7 @@ use super::deletions::{Deletions, DeletionsReply, PatternCursor};
 use super::ends::Ends;
 use super::frame::{FrameType, Scope};
 use super::handshake::{Auth, Hello, Reject, Relayed, Roles, Welcome};
+use super::lookup::{Lookup, LookupReply};
 use super::members::{Datagrams, ListMembers, MembersReply};
 use super::message_part::MessagePart;
 use super::parse::{Payload, Put};
@@ -368,6 +369,8 @@ frames! {
         0x49 BUCKET_REPLY Bucket(Box<BucketStatus>);
         /// A page of deleted logs.
         0x4F DELETIONS_REPLY Deletions(DeletionsReply);
+        /// A page of records that were found by their keys.
+        0x0F LOOKUP_REPLY Lookup(LookupReply);
     }
     requests {
         /// Creates a channel.
@@ -416,5 +419,7 @@ frames! {
         0x4E DELETIONS Deletions(Deletions) => DELETIONS_REPLY, NONE, READ;
         /// Stores or renews a pattern cursor.
         0x1E PATTERN_CURSOR PatternCursor(PatternCursor) => DONE, NONE, CURSORS;
+        /// Returns records by their keys.
+        0x0E LOOKUP Lookup(Lookup) of |it| Some(&it.name) => LOOKUP_REPLY, NONE, READ;
     }
 }

@@ -277,7 +277,8 @@ impl Writer {
         tracing::info!(channel = %log.name, path = full.path, next = self.segment.path, "began a new segment");
         log.enter_cache();
         log.keep_open(&full);
-        self.segment_size = log.env.segment_size(&self.options);
+        self.segment_size = log.segment_size(&self.options);
+        log.consider_cleaning();
         log.trim(&self.options, now);
         Ok(())
     }

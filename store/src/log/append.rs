@@ -2,7 +2,7 @@
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::batch::{AtomicBatch, Batch, BatchKind};
-use netchan_proto::{Compression, Offset, ProducerId, Record, RecordRef};
+use netchan_proto::{Compression, Offset, Position, ProducerId, Record, RecordRef};
 
 use super::claims::{Snapshot, Standing};
 use super::committer::Effort;
@@ -63,7 +63,7 @@ impl Log {
     }
 
     /// Takes the records out of `batch` and queues them as one batch, of which no crash leaves a part. Returns the offset of the first,
-    /// which must be `if_next` if that is given.
+    /// which must be `if_next` if that is given. The batch may have a [condition](AtomicBatch::if_keys_unchanged) of its own.
     ///
     /// # Errors
     /// [`AppendError`]: `batch` keeps its records.
@@ -90,13 +90,29 @@ impl Log {
         batch: &Batch,
         if_next: Option<Offset>,
     ) -> Result<Appended, AppendError> {
+        self.append_published(claim, batch, if_next, &[])
+    }
+
+    /// As [`append_atomic_batch`](Self::append_atomic_batch), and only if its keys are [unchanged](AtomicBatch::if_keys_unchanged) since
+    /// these positions.
+    #[doc(hidden)]
+    pub fn append_published(
+        &self,
+        claim: &Claim,
+        batch: &Batch,
+        if_next: Option<Offset>,
+        keys_unchanged: &[Position],
+    ) -> Result<Appended, AppendError> {
         let first = batch.header().base_offset.0;
         let mut atomic = AtomicBatch::of_producer(claim.producer, first);
+        let too_large = |_| AppendError::NotPublishable { why: "it is too large for an append" };
         for record in published_records(batch)? {
-            atomic
-                .push(&record.as_ref())
-                .map_err(|_| AppendError::NotPublishable { why: "it is too large for an append" })?;
+            atomic.push(&record.as_ref()).map_err(too_large)?;
         }
+        keys_unchanged
+            .iter()
+            .try_for_each(|position| atomic.if_keys_unchanged(*position))
+            .map_err(too_large)?;
         self.append_claimed(claim, first, &mut atomic, if_next)
     }
 

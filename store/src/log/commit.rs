@@ -43,6 +43,10 @@ impl CommitTarget for LogCore {
     fn on_timer(&self, timer: Timer, now: Timestamp) {
         locked(&self.writer).on_timer(self, timer, now);
     }
+
+    fn maintain_keys(&self) -> bool {
+        self.work_on_keys()
+    }
 }
 
 impl LogCore {
@@ -292,6 +296,7 @@ impl Writer {
         // A write that lacks space loses nothing that was written before, and can be repeated. Only a sync cannot.
         written.map_err(retryable("writing"))?;
         log.env.counters.wrote(end.0 - self.written.0, len);
+        log.keys_written(len);
         tracing::trace!(
             channel = %log.name, batches = batches.len(), bytes = len, pos = self.pos, next = end.0, "written"
         );

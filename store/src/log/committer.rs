@@ -1,4 +1,4 @@
-//! Runs the commits, timers, deadlines and cache sweeps of all logs: in a small pool of threads, or in the caller of `run_commits` or
+//! Runs the commits, timers, deadlines, cache sweeps and work on keys of all logs: in a small pool of threads, or in the caller of `run_commits` or
 //! `poll_commits`.
 //!
 //! A log is in the queue at most once, and one thread at a time works on it. Meanwhile its appends gather, and the next commit
@@ -46,6 +46,9 @@ pub(crate) trait CommitTarget {
 
     /// Does what is due at `now`.
     fn on_timer(&self, timer: Timer, now: Timestamp);
+
+    /// Does a share of the work on its keys. Says whether more is left.
+    fn maintain_keys(&self) -> bool;
 }
 
 /// The time at which a log is due. A log has one timer, and one more each time that a cursor releases records.
@@ -74,6 +77,9 @@ struct Queue<L> {
     /// Logs with something to commit, by the effort that it takes.
     for_write: VecDeque<Arc<L>>,
     for_disk: VecDeque<Arc<L>>,
+    /// Logs with work on their keys, and whether such work was taken last.
+    for_keys: VecDeque<Arc<L>>,
+    was_keys_turn: bool,
     /// Further threads that may take logs from `for_write` now.
     spare_writers: usize,
     /// The effort of the last commit that was taken. The other one is next, so that neither starves.
@@ -86,7 +92,7 @@ struct Queue<L> {
     timers_made: u64,
     next_sweep: Option<Timestamp>,
     deadlines: Deadlines,
-    /// The threads that sweep or handle a deadline, and how many may. The others stay free for commits.
+    /// The threads that sweep, handle a deadline or work on keys, and how many may. The others stay free for commits.
     at_upkeep: usize,
     max_at_upkeep: usize,
     started_threads: usize,
@@ -98,6 +104,7 @@ struct Queue<L> {
 enum Work<L> {
     Commit(Arc<L>, Effort),
     Timer(Arc<L>, Timer),
+    Keys(Arc<L>),
     Sweep,
     Deadline(ChannelName),
 }
@@ -109,6 +116,8 @@ impl<L> Queue<L> {
             waiting_threads: 0,
             for_write: VecDeque::new(),
             for_disk: VecDeque::new(),
+            for_keys: VecDeque::new(),
+            was_keys_turn: false,
             spare_writers: 1,
             last_effort: Effort::Disk,
             timers: BTreeMap::new(),
@@ -149,7 +158,19 @@ impl<L> Queue<L> {
                 return Some(Work::Timer(log, timer));
             }
         }
-        self.take_commit().or_else(|| self.take_upkeep(now))
+        // Keys take turns with the rest, since a single thread may always have commits, and a large index takes long to build.
+        let keys = if std::mem::take(&mut self.was_keys_turn) { None } else { self.take_keys() };
+        keys.or_else(|| self.take_commit()).or_else(|| self.take_upkeep(now)).or_else(|| self.take_keys())
+    }
+
+    fn has_keys(&self) -> bool {
+        !self.for_keys.is_empty() && self.at_upkeep < self.max_at_upkeep && !self.is_stopping
+    }
+
+    fn take_keys(&mut self) -> Option<Work<L>> {
+        let log = self.has_keys().then(|| self.for_keys.pop_front())??;
+        (self.at_upkeep, self.was_keys_turn) = (self.at_upkeep + 1, true);
+        Some(Work::Keys(log))
     }
 
     fn next_deadline(&self) -> Option<Timestamp> {
@@ -230,6 +251,15 @@ impl<L: CommitTarget + Evict> Committer<L> {
         let had_commit = queue.has_commit();
         queue.logs(effort).push_back(log);
         if !had_commit && queue.has_commit() {
+            self.notify(queue);
+        }
+    }
+
+    /// Adds a log that has work on its keys. The log sees to it that it is queued once.
+    pub(crate) fn schedule_keys(&self, log: Arc<L>) {
+        let mut queue = locked(&self.queue);
+        if !queue.is_stopping {
+            queue.for_keys.push_back(log);
             self.notify(queue);
         }
     }
@@ -336,6 +366,14 @@ impl<L: CommitTarget + Evict> Committer<L> {
                 }
             }
             Work::Timer(log, timer) => log.on_timer(timer, now),
+            Work::Keys(log) => {
+                let has_more = log.maintain_keys();
+                let mut queue = locked(&self.queue);
+                queue.at_upkeep -= 1;
+                if has_more && !queue.is_stopping {
+                    queue.for_keys.push_back(log);
+                }
+            }
             Work::Deadline(name) => {
                 self.on_deadline.get().inspect(|handler| handler(&name, now));
                 locked(&self.queue).at_upkeep -= 1;
@@ -352,7 +390,11 @@ impl<L: CommitTarget + Evict> Committer<L> {
 
     /// Tells the threads to end once the queue is empty.
     pub(crate) fn stop(&self) {
-        locked(&self.queue).is_stopping = true;
+        let mut queue = locked(&self.queue);
+        queue.is_stopping = true;
+        // A log refers to its committer, so one that stayed here would never be freed. It is dropped after the lock.
+        let _logs = std::mem::take(&mut queue.for_keys);
+        drop(queue);
         self.work.notify_all();
     }
 
@@ -397,7 +439,7 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
     /// Wakes or starts one more thread, if there is something for it to do. Only a running thread starts others, so one must stay
     /// out of upkeep, which can take long.
     fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>, now: Timestamp) {
-        if queue.waiting_threads > 0 && (queue.has_commit() || queue.has_deadline(now)) {
+        if queue.waiting_threads > 0 && (queue.has_commit() || queue.has_deadline(now) || queue.has_keys()) {
             drop(queue);
             return self.work.notify_one();
         }
@@ -450,7 +492,7 @@ mod tests {
         queue.for_disk.extend("XYZ".chars().map(Arc::new));
         let next = || match queue.take(Timestamp(0))? {
             Work::Commit(log, _) => Some(*log),
-            Work::Timer(..) | Work::Sweep | Work::Deadline(_) => None,
+            Work::Timer(..) | Work::Keys(_) | Work::Sweep | Work::Deadline(_) => None,
         };
         let taken = std::iter::from_fn(next).collect();
         assert!(!queue.has_commit());

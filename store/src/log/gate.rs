@@ -5,7 +5,7 @@
 //!
 //! | cause | needed records stay |
 //! |---|---|
-//! | a limit of age, size, number or free space | up to the size of the hold |
+//! | a limit of age, size, number or free space; the cleaning of keys | up to the size of the hold |
 //! | room for new records | only in a queue |
 //! | the idle time of the channel | until the channel and those cursors have been silent for [`SILENCE`] |
 //!
@@ -24,7 +24,7 @@ use crate::table_sizes::table_sizes;
 
 /// Why records are to go.
 pub(crate) enum Cause<'a> {
-    /// A limit of retention is exceeded, and the log has so many bytes.
+    /// A limit of retention is exceeded or the records are out of date, and the log has so many bytes.
     Limit { bytes: u64 },
     /// New records need the room.
     Room,

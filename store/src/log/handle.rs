@@ -11,6 +11,7 @@ use netchan_proto::{
 
 use super::cache::{LogCache, Usage};
 use super::committer::Committer;
+use super::keys::{KeyIndex, KeyMemory};
 use super::pins::RetentionPins;
 use super::segment::Segment;
 use super::state::{Refusal, SpaceLimit, State};
@@ -30,6 +31,7 @@ pub(crate) struct Env {
     pub(crate) counters: Counters,
     pub(crate) cache: Arc<LogCache<LogCore>>,
     pub(crate) pins: RetentionPins<LogCore>,
+    pub(crate) key_memory: Arc<KeyMemory>,
     /// Whether a warning was logged that the volume is nearly full, and no message yet that it has space again.
     pub(crate) nearly_full: AtomicBool,
     /// The data directory's lock, held while any log could write.
@@ -62,6 +64,7 @@ pub(crate) struct LogCore {
     /// A trimmed segment whose file may still exist: it is removed before the next one goes.
     pub(super) unremoved: Mutex<Option<Arc<Segment>>>,
     pub(super) usage: Usage,
+    pub(super) keys: KeyIndex,
 }
 
 impl LogCore {

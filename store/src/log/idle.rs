@@ -56,6 +56,7 @@ impl LogCore {
     pub(crate) fn checkpoint(&self, now: Timestamp) -> Option<CloseNote> {
         {
             let mut writer = self.writer.try_lock().ok().filter(|writer| !writer.is_stopped)?;
+            self.consider_cleaning();
             writer.trim_old(self, now);
         }
         let is_evicted = self.evict(EvictReason::Idle);
@@ -107,7 +108,8 @@ impl Log {
         // Only an open log watches free space and cursors, and tries a removal again.
         let is_watching = writer.options.retention.min_free.is_some()
             || log.env.pins.is_waiting(&log.name)
-            || locked(&log.unremoved).is_some();
+            || locked(&log.unremoved).is_some()
+            || log.has_key_work();
         if is_watching || writer.pos > MAX_NEWEST_BYTES || locked(&log.state).segments.len() > MAX_SEGMENTS {
             return None;
         }

@@ -124,6 +124,12 @@ impl Index {
         }
     }
 
+    /// The nearest indexed location at or before the byte `pos`. Its byte is 0 if there is none.
+    pub(super) fn before_pos(&self, pos: u64) -> Location {
+        let after = self.entries.partition_point(|entry| entry.at.pos <= pos);
+        after.checked_sub(1).map_or(Location { offset: Offset::ZERO, pos: 0 }, |index| self.entries[index].at)
+    }
+
     /// The nearest indexed location before which every record is older than `time`.
     pub(super) fn before_time(&self, time: Timestamp) -> Location {
         let after = self.entries.partition_point(|entry| entry.time <= time);

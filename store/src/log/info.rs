@@ -6,6 +6,8 @@ use netchan_proto::{LogInfo, Timestamp};
 
 use super::handle::{Log, LogCore};
 use super::segment::Segment;
+use super::segment_size::SegmentSize;
+use crate::LogOptions;
 use crate::sync::locked;
 
 impl Log {
@@ -49,6 +51,12 @@ impl LogCore {
         };
         let closed = segments.split_last().map_or(&[][..], |(_, closed)| closed);
         self.bytes_of(closed) + visible_pos
+    }
+
+    /// The size at which the log begins its next segment, if it has these options.
+    pub(super) fn segment_size(&self, options: &LogOptions) -> SegmentSize {
+        let size = self.env.segment_size(options);
+        if options.retention.is_latest() { size.of_latest(self.bytes()) } else { size }
     }
 
     pub(super) fn bytes_of(&self, closed: &[Arc<Segment>]) -> u64 {

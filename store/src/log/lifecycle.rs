@@ -105,7 +105,10 @@ impl LogCore {
     /// Refuses appends. What is queued is still committed.
     pub(crate) fn stop_appends(&self) {
         let mut wake = Vec::new();
-        locked(&self.state).refuse(Refusal::Closed, &mut wake);
+        let mut state = locked(&self.state);
+        state.is_closed = true;
+        state.refuse(Refusal::Closed, &mut wake);
+        drop(state);
         wake_all(wake);
     }
 
@@ -124,6 +127,7 @@ impl LogCore {
         let mut wake = Vec::new();
         locked(&self.state).waiters.take_all(&mut wake);
         wake_all(wake);
+        self.finish_key_files();
         self.evict(EvictReason::Closed);
         locked(&self.writer).close_note(&locked(&self.state))
     }
@@ -165,6 +169,7 @@ impl LogCore {
         drop(state);
         wake_all(wake);
         locked(&self.writer).is_stopped = true;
+        self.finish_key_files();
     }
 
     /// Begins a new segment, and returns its first offset.
@@ -203,12 +208,15 @@ impl Evict for LogCore {
             let mut state = locked(&self.state);
             if reason != EvictReason::Files {
                 state.tail.clear();
+                let visible = state.visible();
+                state.recent.iter_mut().for_each(|recent| recent.shrink(visible));
             }
             !state.tail.is_empty()
         };
         drop(writer);
         let open = std::mem::take(&mut *locked(&self.open_segments));
         open.iter().for_each(|segment| segment.set_open_file(None));
+        self.keys.close_files();
         !has_tail
     }
 }

@@ -15,6 +15,7 @@
 //! | `handle` | [`Log`], and the data behind it |
 //! | `append`, `poll`, `read`, `seek`, `lag`, `info` | what senders and readers call |
 //! | `gate`, `retention` | whether records are still needed; which segments to delete, and their removal |
+//! | `keys` | the index of keys, and the cleaning of old records; the rows above it only hold its state and tell it of changes |
 //! | `commit`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
 //! | `settings`, `truncate`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
 //!
@@ -36,6 +37,7 @@ mod handle;
 mod idle;
 pub(crate) mod index;
 mod info;
+mod keys;
 mod lag;
 mod lifecycle;
 mod log_clock;

@@ -36,6 +36,8 @@ pub(super) struct BatchQueue {
     max_bytes: usize,
     /// Bytes that the queue may take because of the channel's size limit.
     room: u64,
+    /// The index of keys or the cleaner has to catch up before the queue takes more.
+    pub(super) is_paused: bool,
     /// The largest append refused since the queue was last empty.
     refused_bytes: usize,
     pub(super) times: LogClock,
@@ -61,6 +63,7 @@ impl BatchQueue {
             buffer_size: MIN_BUFFER,
             max_bytes,
             room: u64::MAX,
+            is_paused: false,
             refused_bytes: 0,
             times,
             clock_left: 0,
@@ -86,7 +89,7 @@ impl BatchQueue {
         let len = queued + bytes;
         // By what is queued and not by `len`, or small records could keep a large one out forever.
         let has_memory = queued < BATCH_TARGET || self.backlog.of_all_logs() / FULL_QUEUES < self.max_bytes;
-        queued == 0 || len <= self.max_bytes && len as u64 <= self.room && has_memory
+        !self.is_paused && (queued == 0 || len <= self.max_bytes && len as u64 <= self.room && has_memory)
     }
 
     pub(super) fn set_room(&mut self, bytes: u64) {

@@ -488,7 +488,7 @@ impl LogCore {
     }
 
     /// The first batch after `at` with an intact header.
-    fn next_intact(
+    pub(super) fn next_intact(
         &self,
         file: &dyn DiskFile,
         extent: &Extent,
@@ -516,7 +516,10 @@ enum Parsed {
 }
 
 /// Where reading continues after damage, and the time there, if it is known.
-fn after_damage(extent: &Extent, next: Option<(Location, BatchHeader)>) -> (Location, Option<Timestamp>) {
+pub(super) fn after_damage(
+    extent: &Extent,
+    next: Option<(Location, BatchHeader)>,
+) -> (Location, Option<Timestamp>) {
     match next {
         Some((next, header)) => (next, Some(header.base_time)),
         None => (Location { offset: extent.end, pos: extent.end_pos }, None),

@@ -19,6 +19,7 @@ use super::epochs::Epochs;
 use super::file::read_exactly;
 use super::handle::{Env, LogCore};
 use super::idle::IdleLog;
+use super::keys::KeyIndex;
 use super::log_clock::{self, ClockChange, LogClock, Reading};
 use super::pins::PinnedLog;
 use super::producers::Producers;
@@ -553,7 +554,12 @@ impl Recovery<'_> {
             open_segments: Mutex::new(VecDeque::new()),
             unremoved: Mutex::default(),
             usage: Usage::default(),
+            keys: KeyIndex::default(),
         });
+        if options.retention.is_latest() {
+            log.begin_index();
+            locked(&log.writer).segment_size = log.segment_size(&options);
+        }
         let now = log.now();
         if self.env.is_read_only {
             log.enter_cache();

@@ -46,6 +46,7 @@ struct Candidate<'a> {
 impl LogCore {
     /// Removes what the retention settings do not keep at `now`. The caller holds the writer's lock.
     pub(super) fn trim(&self, options: &LogOptions, now: Timestamp) {
+        self.resume_cleaning();
         let retention = &options.retention;
         let Retention { max_age, max_bytes, max_records, min_free, .. } = retention;
         let has_limit =
@@ -210,7 +211,7 @@ impl LogCore {
     }
 
     /// False if its file, or that of a segment before it, may still exist. Then no newer one may be removed.
-    fn remove_oldest(&self, oldest: &Arc<Segment>) -> bool {
+    pub(super) fn remove_oldest(&self, oldest: &Arc<Segment>) -> bool {
         let mut unremoved = locked(&self.unremoved);
         if unremoved.as_ref().is_some_and(|segment| !self.remove_file(segment)) {
             return false;
@@ -222,13 +223,14 @@ impl LogCore {
             return false;
         }
         state.segments.remove(0);
-        let first = state.first();
+        let (first, base) = (state.first(), state.segments[0].base);
         state.changed(&mut wake);
         drop(state);
         wake_all(wake);
         tracing::info!(channel = %self.name, from = oldest.base.0, to = first.0, "trimmed");
         let is_removed = self.remove_file(oldest);
         self.close_segment(oldest); // an open file would keep its space on the volume
+        self.keys_removed(base);
         if !is_removed {
             *unremoved = Some(Arc::clone(oldest));
         }

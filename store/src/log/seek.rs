@@ -99,7 +99,7 @@ impl LogCore {
     }
 
     /// The header of the batch with the record before `offset`; `None` if that record is trimmed or damaged.
-    fn header_before(&self, offset: Offset) -> Result<Option<BatchHeader>, LogError> {
+    pub(super) fn header_before(&self, offset: Offset) -> Result<Option<BatchHeader>, LogError> {
         let find = || {
             let Some(last) = offset.0.checked_sub(1).map(Offset) else { return Ok(None) };
             let extent = self.extent(last)?;

@@ -3,6 +3,8 @@
 //! Disk space is freed in whole segments, so a log with a small limit needs small ones: otherwise it would keep many times what was
 //! asked for, or reach its size limit with nothing to remove. Logs without such limits have large segments, which cost least.
 
+use std::ops::RangeInclusive;
+
 use netchan_proto::limits::MAX_PRODUCERS;
 
 use super::producers::ENTRY_LEN;
@@ -45,6 +47,11 @@ pub(super) fn max_record(disk: &dyn Disk) -> usize {
 /// The largest segment of a queue, whose finished jobs stay until their segment is closed.
 const QUEUE_SEGMENT: u64 = 16 << 20;
 
+/// The segments of a log that keeps the latest records. Small ones keep a small log small. A large log gets larger ones, since the cleaner
+/// asks each segment about each key that it moves.
+const LATEST_SEGMENTS: RangeInclusive<u64> = 4 << 20..=64 << 20;
+const PARTS_OF_LATEST: u64 = 16;
+
 /// The segment size that the options alone ask for.
 pub(super) fn part_of_limits(options: &LogOptions) -> u64 {
     let Retention { max_bytes, hold_cursors, ceiling, .. } = options.retention;
@@ -69,6 +76,12 @@ impl SegmentSize {
     /// This size, or a smaller one if the disk is to keep only `local_size` bytes of all logs.
     pub(super) fn evictable(self, local_size: Option<u64>) -> SegmentSize {
         let part = local_size.map_or(u64::MAX, |bytes| (bytes / PARTS_OF_LOCAL_SIZE).max(MIN_PART));
+        SegmentSize { bytes: self.bytes.min(part), ..self }
+    }
+
+    /// This size, or a smaller one for a log of `bytes` bytes that keeps the latest records.
+    pub(super) fn of_latest(self, bytes: u64) -> SegmentSize {
+        let part = (bytes / PARTS_OF_LATEST).clamp(*LATEST_SEGMENTS.start(), *LATEST_SEGMENTS.end());
         SegmentSize { bytes: self.bytes.min(part), ..self }
     }
 

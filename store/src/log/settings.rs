@@ -51,7 +51,7 @@ impl Log {
     /// log by them. Blocks on the disk.
     ///
     /// # Errors
-    /// [`StoreError::Limits`]; [`StoreError::Io`]; [`StoreError::Closed`] for a log that was closed or deleted, or has failed.
+    /// [`StoreError::Limits`]; [`StoreError::Keys`]; [`StoreError::Io`]; [`StoreError::Closed`] for a log that was closed or deleted, or has failed.
     pub fn change_settings(&self, settings: &Settings) -> Result<(), StoreError> {
         let log = &*self.0;
         let now = log.now();
@@ -59,13 +59,13 @@ impl Log {
         log.check_open(&writer)?;
         let before = writer.options;
         let changed = settings.apply_to(&before);
-        let (retention, compression) = (changed.retention, changed.compression);
-        let options = LogOptions { retention, compression, ..before };
-        size_limits::check_change(&before, &options)?;
+        let options = LogOptions { retention: changed.retention, compression: changed.compression, ..before };
+        let options = size_limits::changed(&before, options)?;
+        let (retention, compression) = (options.retention, options.compression);
         let start = locked(&log.state).start;
         log.write_meta(options, start)?;
         writer.options = options;
-        writer.segment_size = log.env.segment_size(&options);
+        writer.segment_size = log.segment_size(&options);
         {
             let mut state = locked(&log.state);
             (state.retention, state.compression) = (retention, compression);
@@ -83,7 +83,7 @@ impl Log {
     /// Changes the retention settings durably, and trims the log by them. Blocks on the disk.
     ///
     /// # Errors
-    /// [`StoreError::Limits`]; [`StoreError::Io`]; [`StoreError::Closed`] for a log that was closed or deleted, or has failed.
+    /// [`StoreError::Limits`]; [`StoreError::Keys`]; [`StoreError::Io`]; [`StoreError::Closed`] for a log that was closed or deleted, or has failed.
     pub fn set_retention(&self, retention: Retention) -> Result<(), StoreError> {
         self.change_settings(&Settings::default().retention(retention))
     }

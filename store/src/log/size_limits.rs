@@ -1,16 +1,21 @@
-//! Refuses limits of a log's size that contradict each other: a full log that may not remove any record would take no more for good.
+//! Refuses settings of a log that contradict each other: a full log that may not remove any record would take no more for good.
 
+use netchan_proto::Durability;
 use netchan_proto::limits::BATCH_TARGET;
 
 use super::segment_size::part_of_limits;
 use crate::error::in_units;
 use crate::{LogOptions, Retention, StoreError, WhenFull};
 
+pub(crate) const ONLY_CLEANING: &str = "a channel with `--keys latest` removes its old records itself, and cannot have limits of retention or be truncated";
+pub(crate) const LATEST_IS_FIXED: &str = "`--keys latest` is fixed when a channel is created";
+
 /// Checks that a log with these options can remove its oldest segment before it has reached its ceiling.
 ///
 /// # Errors
-/// [`StoreError::Limits`].
+/// [`StoreError::Limits`]; [`StoreError::Keys`] for options that do not go with keeping the latest record of each key.
 pub fn check(options: &LogOptions) -> Result<(), StoreError> {
+    check_latest(options)?;
     let Retention { max_age, max_bytes, max_records, min_free, keep_bytes, ceiling, when_full, .. } =
         options.retention;
     let Some(ceiling) = ceiling else { return Ok(()) };
@@ -30,11 +35,46 @@ pub fn check(options: &LogOptions) -> Result<(), StoreError> {
     Err(StoreError::Limits { option, kept, ceiling, advice: advice(option, kept, ceiling) })
 }
 
+/// Any other removal, and the loss of a record that was visible, could bring back an old value of a key.
+fn check_latest(options: &LogOptions) -> Result<(), StoreError> {
+    let Retention { keep_records, hold_cursors, when_full, .. } = options.retention;
+    let allowed = Retention { keep_records, hold_cursors, when_full, ..Retention::default() };
+    let why = if !allowed.is_latest() {
+        return Ok(());
+    } else if options.retention != allowed || when_full == WhenFull::TrimOldest {
+        ONLY_CLEANING
+    } else if allowed.is_queue() {
+        "a channel with `--keys latest` cannot be a queue, since it moves its records"
+    } else if options.durability != Durability::Sync {
+        "a channel with `--keys latest` needs the durability sync"
+    } else if options.partitions.is_some() {
+        "a channel with `--keys latest` cannot have partitions"
+    } else {
+        return Ok(());
+    };
+    Err(StoreError::Keys { why })
+}
+
+/// Returns the options of a log that had the options `before`, and is asked to have those `after`. Keeping the latest records is fixed
+/// at its creation, and stays also if `after` has no minimum.
+///
+/// # Errors
+/// [`StoreError::Limits`]; [`StoreError::Keys`].
+pub(crate) fn changed(before: &LogOptions, mut after: LogOptions) -> Result<LogOptions, StoreError> {
+    let was_latest = before.retention.is_latest();
+    after.retention.keep_records = after.retention.keep_records.or(Retention::LATEST.filter(|_| was_latest));
+    match (was_latest, after.retention.is_latest()) {
+        (true, false) => Err(StoreError::Keys { why: ONLY_CLEANING }),
+        (false, true) => Err(StoreError::Keys { why: LATEST_IS_FIXED }),
+        _ => check_latest(&after).and_then(|()| check_change(before, &after)).map(|()| after),
+    }
+}
+
 /// Checks options that replace others. A log whose limits were accepted before keeps them.
 ///
 /// # Errors
 /// [`StoreError::Limits`].
-pub(crate) fn check_change(before: &LogOptions, after: &LogOptions) -> Result<(), StoreError> {
+fn check_change(before: &LogOptions, after: &LogOptions) -> Result<(), StoreError> {
     let sizes = |options: &LogOptions| {
         let Retention { max_bytes, keep_bytes, ceiling, when_full, .. } = options.retention;
         (max_bytes, keep_bytes, ceiling, when_full)

@@ -21,7 +21,7 @@ impl Env {
     }
 
     /// How many bytes the volume would be short of its minimum of free space after another `more` bytes.
-    fn volume_shortfall(&self, more: u64) -> u64 {
+    pub(super) fn volume_shortfall(&self, more: u64) -> u64 {
         if self.options.min_free_percent == 0 {
             return 0;
         }

@@ -13,6 +13,7 @@ use super::cache::CountedBytes;
 use super::claims::Claims;
 use super::committer::Effort;
 use super::epochs::{Epochs, number_at};
+use super::keys::Recent;
 use super::log_clock::LogClock;
 use super::producers::Producers;
 use super::queue::BatchQueue;
@@ -89,6 +90,10 @@ pub(super) struct State {
     pub(super) refusal: Option<Refusal>,
     /// The store is being closed, which will still make the queue durable.
     pub(super) is_closing: bool,
+    /// It takes no more records, also if `refusal` still tells of a seal.
+    pub(super) is_closed: bool,
+    /// Set if the log has an index of its keys.
+    pub(super) recent: Option<Box<Recent>>,
     pub(super) epochs: Epochs,
     /// Whether an epoch began since the log was opened.
     has_own_epoch: bool,
@@ -154,6 +159,8 @@ impl State {
             is_scheduled: false,
             refusal: sealed_at.map(Refusal::Sealed),
             is_closing: false,
+            is_closed: false,
+            recent: None,
             epochs: opened.epochs,
             has_own_epoch: opened.has_own_epoch,
             created_before: opened.created_before,
@@ -176,6 +183,9 @@ impl State {
     ) -> Result<Offset, AppendError> {
         if self.refusal.is_some() || !self.has_own_epoch {
             self.begin_append(clock)?;
+        }
+        if let Some(recent) = &self.recent {
+            recent.check(record)?;
         }
         let bytes = RECORD_PREFIX * 2
             + record.payload.len()
@@ -211,6 +221,9 @@ impl State {
             let end = known.map_or(self.queued, |entry| entry.last.plus(1));
             return Ok(Appended { first_offset: None, first_sequence, count: 0, end });
         };
+        if let Some(recent) = &self.recent {
+            records[known_count..].iter().try_for_each(|record| recent.check(&record.as_ref()))?;
+        }
         self.queue.admit(bytes + HEADER_LEN + PRODUCER_PREFIX)?;
         let first_offset = self.queued;
         for record in &records[known_count..] {
@@ -239,9 +252,13 @@ impl State {
         if if_next.is_some_and(|expected| expected != next) {
             return Err(AppendError::Conflict { next });
         }
+        self.check_keys(batch)?;
         if count > 0 {
             self.queue.admit(batch.byte_len() + HEADER_LEN + PRODUCER_PREFIX)?;
             self.begin_epoch(clock);
+            if let Some(recent) = &mut self.recent {
+                batch.records().for_each(|record| recent.push(record.key));
+            }
             self.queue.push_atomic(next, batch, clock);
             self.queued = next.plus(count);
         }
@@ -278,7 +295,15 @@ impl State {
     }
 
     #[inline]
-    fn push(&mut self, record: &RecordRef<'_>, from: Option<(ProducerId, u64)>, clock: &dyn Clock) {
+    pub(super) fn push(
+        &mut self,
+        record: &RecordRef<'_>,
+        from: Option<(ProducerId, u64)>,
+        clock: &dyn Clock,
+    ) {
+        if let Some(recent) = &mut self.recent {
+            recent.push(record.key);
+        }
         self.queue.push(self.queued, record, from, clock);
         self.queued = self.queued.plus(1);
     }
@@ -357,6 +382,8 @@ impl State {
     /// Notes that batches of `bytes` bytes were committed: there is space in the queue.
     pub(super) fn release(&mut self, bytes: usize, wake: &mut Vec<Waker>) {
         self.queue.release(bytes);
+        let visible = self.visible();
+        self.recent.iter_mut().for_each(|recent| recent.trim(visible));
         self.waiters.capacity.take_all(wake);
     }
 

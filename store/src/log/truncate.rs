@@ -10,6 +10,7 @@
 use netchan_proto::{Offset, Timestamp};
 
 use super::handle::{Log, LogCore};
+use super::size_limits::ONLY_CLEANING;
 use super::waiters::wake_all;
 use crate::error::store_error;
 use crate::sync::locked;
@@ -22,9 +23,12 @@ impl Log {
     ///
     /// # Errors
     /// [`StoreError::Io`]: the log begins where it did, or at `before`. [`StoreError::Closed`] for a log that was closed or deleted,
-    /// or has failed.
+    /// or has failed. [`StoreError::Keys`] for a log that keeps the latest record of each key.
     pub fn truncate_before(&self, before: Offset) -> Result<Offset, StoreError> {
         let log = &*self.0;
+        if locked(&log.state).retention.is_latest() {
+            return Err(StoreError::Keys { why: ONLY_CLEANING });
+        }
         // Records that a power cut could still take cannot be the new start.
         if before > locked(&log.state).durable {
             let _ = self.sync();

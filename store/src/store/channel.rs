@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Partitions, Settings};
+use netchan_proto::{ChannelName, Keys, LogId, LogInfo, Offset, Partitions, Settings};
 
 use super::creation_order::CreationOrder;
 use super::lifetime::{Expiry, Held, Uses};
@@ -143,7 +143,7 @@ impl Store {
     }
 
     /// As [`create_or_open`](Self::create_or_open) for a channel without partitions. A new one gets the
-    /// [expiry](Self::change_expiry) among `settings`.
+    /// [expiry](Self::change_expiry) and the [index](Self::change_keys) among `settings`.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -160,14 +160,29 @@ impl Store {
             if slot.is_deleted {
                 continue;
             }
-            if !channel.exists() && settings.expires() {
-                // It comes first, so that no crash leaves a channel without it.
-                let stored =
-                    self.set_expiry(&channel, &mut slot, settings).and_then(|()| self.0.state.sync());
-                stored.inspect_err(|_| self.give_up_name(&mut slot))?;
+            if !channel.exists() {
+                self.prepare(&channel, &mut slot, settings).inspect_err(|_| self.give_up_name(&mut slot))?;
             }
             return self.open_slot(&channel, &mut slot, Some(options));
         }
+    }
+
+    /// Stores the settings of a new channel that its meta file has no room for. They come first, so that no crash leaves a channel
+    /// without them.
+    pub(super) fn prepare(
+        &self,
+        channel: &Channel,
+        slot: &mut Slot,
+        settings: &Settings,
+    ) -> Result<(), StoreError> {
+        let is_indexed = settings.key_mode() == Some(Keys::Indexed);
+        if settings.expires() {
+            self.set_expiry(channel, slot, settings)?;
+        }
+        if is_indexed {
+            self.note_index(channel.id)?;
+        }
+        if settings.expires() || is_indexed { self.0.state.sync() } else { Ok(()) }
     }
 
     /// Frees the reserved name of a channel that was not created.
@@ -298,6 +313,9 @@ impl Store {
         let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
         let past = Past { closed, idle: slot.idle.as_deref(), clock };
         let log = Log(crate::log::open(env, &directory::path(meta.id), meta, past)?);
+        if self.has_index(meta.id) {
+            log.0.begin_index();
+        }
         log.0.wake_at_change(slot.reporter.insert(self.0.changes.waker(meta.name.clone())));
         (slot.log, slot.idle, slot.listed) = (Some(log.clone()), None, None);
         Ok(log)
@@ -316,11 +334,11 @@ impl Store {
     fn save_options(&self, slot: &mut Slot, options: &LogOptions) -> Result<(), StoreError> {
         let own = &slot.meta.options;
         let unsealable = options.unsealable | own.unsealable;
-        let options = LogOptions { unsealable, partitions: own.partitions, ..*options };
+        let options =
+            size_limits::changed(own, LogOptions { unsealable, partitions: own.partitions, ..*options })?;
         if options == *own {
             return Ok(());
         }
-        size_limits::check_change(own, &options)?;
         let meta = Meta { options, ..slot.meta.clone() };
         let dir = directory::path(meta.id);
         meta::replace(&*self.0.env.disk, &dir, "meta", &meta.encode())?;

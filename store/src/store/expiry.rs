@@ -66,6 +66,13 @@ impl Store {
         Some(ChannelUse { store: self.clone(), channel })
     }
 
+    /// Notes that a channel was just read, so that its idle time begins anew. Never blocks.
+    pub fn note_use(&self, name: &ChannelName) {
+        if let Some(channel) = self.channel(name) {
+            locked(&channel.uses).last = Some((self.reading(), Duration::ZERO));
+        }
+    }
+
     /// A channel's settings of [expiry](Settings::expire_idle); none if it never had any. May wait for the disk.
     #[must_use]
     pub fn expiry(&self, name: &ChannelName) -> Settings {

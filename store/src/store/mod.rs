@@ -16,6 +16,7 @@
 //! | `channel`, `partitions`, `deletion` | creates, opens and deletes channels |
 //! | `upkeep` | closes idle logs, and opens others for retention by age |
 //! | `expiry`, `lifetime` | deletes channels whose time is over |
+//! | `keys` | which channels have an index of their keys |
 //! | `ends`, `changes` | reports the channels whose ends have moved |
 //! | `list`, `watch` | lists channels; waits for new ones |
 //! | `parallel` | reads the files of many channels at a time |
@@ -53,6 +54,7 @@ pub(crate) mod directory;
 mod ends;
 mod expiry;
 pub(crate) mod identity;
+mod keys;
 mod lifetime;
 mod list;
 mod parallel;
@@ -189,6 +191,7 @@ impl Store {
             counters: Counters::default(),
             cache,
             pins: RetentionPins::new(),
+            key_memory: Arc::default(),
             nearly_full: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
             is_read_only,
@@ -286,6 +289,8 @@ impl Store {
             return;
         }
         let channels = self.all_channels();
+        let open: Vec<_> = channels.iter().filter_map(|channel| locked(&channel.slot).log.clone()).collect();
+        open.into_iter().for_each(|log| log.0.clean_before_close());
         for channel in &channels {
             // The threads end when nothing is queued, which appends could delay forever.
             if let Some(log) = &locked(&channel.slot).log {

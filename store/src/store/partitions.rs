@@ -8,7 +8,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, Partitions, Settings};
+use netchan_proto::{ChannelName, Keys, Partitions, Settings};
 
 use super::channel::{Channel, Channels};
 use super::{Store, directory};
@@ -114,6 +114,18 @@ impl Store {
         count: Partitions,
         options: &LogOptions,
     ) -> Result<(), StoreError> {
+        self.create_partitioned_with(name, count, options, Keys::None)
+    }
+
+    /// As [`create_partitioned`](Self::create_partitioned). With [`Keys::Indexed`], each partition of a new channel gets an index.
+    #[doc(hidden)]
+    pub fn create_partitioned_with(
+        &self,
+        name: &ChannelName,
+        count: Partitions,
+        options: &LogOptions,
+        keys: Keys,
+    ) -> Result<(), StoreError> {
         let names: Vec<_> =
             count.all().map(|number| name.with_partition(number)).collect::<Result<_, _>>()?;
         let last = names.last().unwrap_or(name);
@@ -129,9 +141,10 @@ impl Store {
             names.iter().find(exists).cloned()
         };
         if existing.is_none() {
-            size_limits::check(options)?;
+            size_limits::check(&LogOptions { partitions: NonZeroU16::new(count.get()), ..*options })?;
         }
         let model = existing.map(|name| self.open_existing(&name)).transpose()?.flatten();
+        let settings = Settings::default().keys(model.as_ref().map_or(keys, Log::keys));
         let options =
             model.map(|log| log.settings()).transpose()?.map_or(*options, |settings| settings.options);
         let options = LogOptions { partitions: NonZeroU16::new(count.get()), ..options };
@@ -143,7 +156,7 @@ impl Store {
             all.into_iter().filter(|channel| !channel.exists()).collect()
         };
         for (at, channel) in missing.iter().enumerate() {
-            self.create_reserved(channel, &options).inspect_err(|_| {
+            self.create_reserved(channel, &options, &settings).inspect_err(|_| {
                 missing[at..].iter().for_each(|channel| self.release_name(channel));
             })?;
         }
@@ -174,17 +187,23 @@ impl Store {
     }
 
     /// Creates a channel whose name is reserved. Another thread may have done so in the meantime, or have failed to.
-    fn create_reserved(&self, channel: &Channel, options: &LogOptions) -> Result<(), StoreError> {
+    fn create_reserved(
+        &self,
+        channel: &Channel,
+        options: &LogOptions,
+        settings: &Settings,
+    ) -> Result<(), StoreError> {
         let mut slot = locked(&channel.slot);
         if channel.exists() {
             return Ok(());
         }
         if !slot.is_deleted {
+            self.prepare(channel, &mut slot, settings)?;
             return self.open_slot(channel, &mut slot, Some(options)).map(drop);
         }
         let name = slot.meta.name.clone();
         drop(slot);
-        self.create_expiring(&name, options, &Settings::default()).map(drop)
+        self.create_expiring(&name, options, settings).map(drop)
     }
 
     /// Releases the reserved name of a channel that was not created.

@@ -5,11 +5,13 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use netchan_proto::batch::AtomicBatch;
+use bytes::Bytes;
+use netchan_proto::batch::{AppendTooLarge, AtomicBatch};
 use netchan_proto::wire::Note;
-use netchan_proto::{AsRecord, Offset, RecordRef};
-use netchan_store::{AppendError, Log, Watermark};
+use netchan_proto::{AsRecord, NewRecord, Offset, Position, RecordRef};
+use netchan_store::{AppendError, KeyCheck, Log, LogError, Watermark};
 
+use super::jobs::Jobs;
 use super::{AckFuture, Destination, Sender, no_producer};
 use crate::driver::BoxFuture;
 use crate::error::{Error, ErrorKind};
@@ -47,6 +49,21 @@ impl Append {
     /// Otherwise the append fails with [`ErrorKind::Conflict`], and the sender remains usable.
     pub fn if_next(self, offset: Offset) -> Self {
         Append { if_next: Some(offset), ..self }
+    }
+
+    /// Appends only if no key of these records has a newer record than this position, which a [lookup](crate::api::Lookup) or a receiver has
+    /// returned. Otherwise the append fails with [`ErrorKind::Conflict`], and the sender remains usable. It also fails so if the node cannot
+    /// tell: the position is of another log, or later records were rolled back, removed or damaged.
+    ///
+    /// Call it for each lookup that the decision rests on. Only the keys of the appended records are checked, at most 64 of them. The channel
+    /// needs an [index](netchan_proto::Settings::keys).
+    pub fn if_keys_unchanged(mut self, position: Position) -> Self {
+        if let Some((sender, batch)) = &mut self.records
+            && let Ok(Err(error)) = batch.as_mut().map(|batch| batch.if_keys_unchanged(position))
+        {
+            *batch = Err(sender.too_large(error));
+        }
+        self
     }
 
     /// Stores this note exactly if the records are stored, for instance how far the input was read. [`Sender::producer`] returns it, also
@@ -103,8 +120,9 @@ impl Sender {
     ///
     /// # Errors
     /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
-    /// [`ErrorKind::Unsupported`] if the channel's node is older than appends; [`ErrorKind::Config`] for a note without a producer ID, or a
-    /// condition without records. Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored. Once the
+    /// [`ErrorKind::Unsupported`] if the channel's node is older than appends or their condition; [`ErrorKind::NoIndex`];
+    /// [`ErrorKind::Config`] for a note without a producer ID, or a condition without records or keys.
+    /// Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored. Once the
     /// channel's node has lost a record of this sender, each further append fails, and stores nothing.
     ///
     /// ```
@@ -118,14 +136,25 @@ impl Sender {
         self.append_by(|push| records.into_iter().try_for_each(|record| push(record.as_record())))
     }
 
+    /// Appends a record that [deletes](NewRecord::deletion) a key. It has no value, so senders of typed and encrypted values can use it too.
+    ///
+    /// # Errors
+    /// Like [`append`](Self::append).
+    pub fn delete_key(&self, key: impl AsRef<[u8]>) -> Append {
+        let plain = Sender { refuses_bytes: false, ..self.clone() };
+        plain.append([NewRecord::deletion(Bytes::copy_from_slice(key.as_ref()))])
+    }
+
+    fn too_large(&self, error: AppendTooLarge) -> Error {
+        Error::new(ErrorKind::TooLarge, error.to_string()).of(self.name())
+    }
+
     /// An append of the records that `fill` pushes.
     pub(crate) fn append_by(&self, fill: impl FnOnce(Push<'_>) -> Result<(), Error>) -> Append {
         let mut batch = AtomicBatch::default();
         let filled = fill(&mut |record| {
             self.accept_bytes()?;
-            batch
-                .push(&record)
-                .map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()).of(self.name()))
+            batch.push(&record).map_err(|error| self.too_large(error))
         });
         Append {
             records: Some((self.clone(), filled.map(|()| batch))),
@@ -145,24 +174,52 @@ impl Sender {
             return Err(Error::new(ErrorKind::Config, "an append with if_next needs at least one record")
                 .of(self.name()));
         }
+        let depends_on_keys = !batch.keys_unchanged().is_empty();
+        if depends_on_keys && batch.condition_keys().map_err(|error| self.too_large(error))?.is_empty() {
+            let text = "an append with if_keys_unchanged needs a record with a key";
+            return Err(Error::new(ErrorKind::Config, text).of(self.name()));
+        }
         if note.is_some() && !self.publisher().is_some_and(|publisher| publisher.queue().can_resume()) {
             return Err(no_producer(self.name()));
         }
         let count = batch.len() as u64;
         let first = loop {
             match self.destination() {
-                Destination::Local { log, .. } => match append_to_log(log, &mut batch, if_next).await? {
-                    Ok(first) => break Some(first),
-                    Err(AppendError::Closed) if self.moved().is_some() => {}
-                    Err(error) => return Err(Error::from(error).of(log.name())),
-                },
-                Destination::Remote(publisher) => {
-                    break publisher.queue().append(batch, if_next, note).await?.or(if_next);
+                Destination::Local { log, jobs, .. } => {
+                    match append_to_log(log, &mut batch, if_next).await? {
+                        Ok(first) => break Ok(Some(first)),
+                        Err(AppendError::Unchecked(check)) => {
+                            check_keys(log, jobs, *check, &mut batch).await?
+                        }
+                        Err(AppendError::Closed) if self.moved().is_some() => {}
+                        Err(error) => break Err(Error::from(error).of(log.name())),
+                    }
                 }
+                Destination::Remote(publisher) => break publisher.queue().append(batch, if_next, note).await,
             }
         };
+        let first = first.map_err(|error| match error.kind() {
+            kind @ ErrorKind::Conflict { .. } if depends_on_keys && if_next.is_none() => {
+                let text = "a key of the append may have changed since it was read; nothing was appended";
+                Error::new(kind, text).of(self.name())
+            }
+            _ => error,
+        });
+        let first = first?.or(if_next);
         Ok(Appended { first, next: first.map(|first| first.plus(count)) })
     }
+}
+
+/// Has the index bring the condition of `batch` up to date.
+async fn check_keys(log: &Log, jobs: &Jobs, check: KeyCheck, batch: &mut AtomicBatch) -> Result<(), Error> {
+    let log = log.clone();
+    let checked = jobs.run(move || match log.check_keys(&check) {
+        // The next attempt finds that out too, and knows where the channel has gone.
+        Err(LogError::Closed) => Ok(None),
+        checked => checked.map(Some).map_err(|error| Error::from(error).of(log.name())),
+    });
+    checked.await?.into_iter().for_each(|position| batch.set_keys_unchanged(position));
+    Ok(())
 }
 
 /// Returns the offset of the first record, or the reason why the log has taken none.

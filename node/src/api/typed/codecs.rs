@@ -1,7 +1,9 @@
 //! The methods by which each builder chooses a codec.
 
 use super::TypedBuilder;
-use crate::api::{PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, WorkerBuilder};
+use crate::api::{
+    LookupBuilder, PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, WorkerBuilder,
+};
 use crate::driver::Runtime;
 use crate::typed::Codec;
 
@@ -40,4 +42,4 @@ macro_rules! codecs {
     )*};
 }
 
-codecs!(SenderBuilder, PartitionedBuilder, ReceiverBuilder, PatternBuilder, WorkerBuilder);
+codecs!(SenderBuilder, PartitionedBuilder, ReceiverBuilder, PatternBuilder, WorkerBuilder, LookupBuilder);

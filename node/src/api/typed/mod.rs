@@ -3,6 +3,7 @@
 mod append;
 mod builder;
 mod codecs;
+mod lookup;
 mod pattern;
 mod receive;
 #[cfg(feature = "serde")]

@@ -80,7 +80,7 @@ impl PublisherStream {
         } else if !has_moved {
             self.queue.events.push(Event::Resumed { at: next_sequence });
         }
-        self.queue.set_serves_appends(reconnect.connection().is_some_and(|it| it.peer_serves().appends));
+        reconnect.connection().inspect(|connection| self.queue.set_serves(connection.peer_serves()));
         self.queue.begin(Producer { id: self.queue.producer, next_sequence, note });
         if let Some(lost) = lost {
             self.queue.events.push(Event::RolledBack { from: lost.start, to: lost.end });

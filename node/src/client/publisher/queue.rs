@@ -107,6 +107,7 @@ struct State {
     first_end: Option<Offset>,
     /// The node of the last connection supports atomic appends.
     serves_appends: bool,
+    serves_key_conditions: bool,
     /// Set while the outbox has an undecided append.
     undecided: Option<Undecided>,
     /// The number of such appends so far.

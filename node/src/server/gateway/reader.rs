@@ -14,6 +14,7 @@ use netchan_store::{Buffer, ChannelUse, Log, LogError, Part, TailRead, Watermark
 use super::Gateway;
 use crate::core::receivers::Registration;
 use crate::core::stats::{ConnectionStats, ListedStream, SentBatches};
+use crate::server::filtering::read_by_key;
 use crate::server::job_result::Resolved;
 use crate::server::read_stream::resolve;
 use crate::wake::{DriverWaker, Ready};
@@ -57,7 +58,8 @@ impl DiskRead {
             Part::Batches(batches) => Some(batches.bytes),
             Part::OfBatch { .. } => Some(self.log.read(self.from, 0).ok()?.bytes),
         };
-        Scanned::new(self.tail.or_else(read)?, self.filter.as_ref(), self.log.id(), self.from)
+        let by_key = || Some(read_by_key(self.filter.as_ref()?, &self.log, self.from, READ_SIZE)?.bytes);
+        Scanned::new(self.tail.or_else(by_key).or_else(read)?, self.filter.as_ref(), self.log.id(), self.from)
     }
 }
 

@@ -4,8 +4,8 @@ use std::num::NonZeroU16;
 use std::ops::Range;
 
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
-use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
-use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
+use netchan_proto::{ErrorCode, Keys, Offset, Permissions, ProducerId, Rights, copy};
+use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog, StoreError};
 
 use crate::core::node::{NodeCore, agree};
 use crate::core::options::check_compression;
@@ -54,7 +54,7 @@ pub(in crate::server) fn claim(
                 // An expiry that the node chooses needs no right.
                 rights.refusal(Permissions::DELETE, Some(&open.name)).map_or(Ok(()), Err)?;
             }
-            if settings.expires() {
+            if settings.expires() || settings.key_mode().is_some() {
                 node.open_expiring(&open.name, &options, &settings)?
             } else {
                 store.create_or_open(&open.name, &options).map_err(error_frame)?
@@ -118,6 +118,11 @@ pub(super) fn store_note(
     note: Option<Note>,
 ) -> Result<(), Error> {
     let Some(store) = node.store() else { return Ok(()) };
+    // A copy stores this before its first record, so the copies of earlier releases are refused too.
+    if log.keys() == Keys::Latest && note.as_ref().is_some_and(copy::is_checkpoint) {
+        let why = "a channel with `--keys latest` cannot be the destination of a copy or a push, since a gap would lose deletions";
+        return Err(StoreError::Keys { why }.into());
+    }
     log.sync()?;
     put_note(store.state(), log, claim, sequences, note)
 }

@@ -160,7 +160,7 @@ impl Publisher {
         if self.is_closing {
             return Err(SendError::Closed);
         }
-        if batch.is_empty() && (if_next.is_some() || note.is_none()) {
+        if batch.is_empty() && (if_next.is_some() || !batch.keys_unchanged().is_empty() || note.is_none()) {
             return Err(SendError::Empty);
         }
         self.outbox.append(batch, if_next, note).ok_or(SendError::Full)

@@ -77,13 +77,15 @@ impl Outbox {
         note: Option<&Note>,
     ) -> Option<Range<u64>> {
         let first = self.sequence_for(batch.byte_len())?;
-        let append = Append::new(first, u32::try_from(batch.len()).ok()?, if_next, note.cloned());
+        let mut append = Append::new(first, u32::try_from(batch.len()).ok()?, if_next, note.cloned());
+        append.keys_unchanged = batch.keys_unchanged().to_vec();
+        let is_undecided = append.has_condition() || note.is_some();
         let (sequences, batch) = (append.sequences(), batch.take(Offset(first), Timestamp(0)));
         self.close_batch();
         self.bytes += batch.as_ref().map_or(0, BatchBuilder::byte_len);
         self.closed.push_back(Queued::Append(append, batch));
         self.next = Some(sequences.end);
-        self.undecided = (if_next.is_some() || note.is_some()).then(|| sequences.clone());
+        self.undecided = is_undecided.then(|| sequences.clone());
         Some(sequences)
     }
 

@@ -9,7 +9,7 @@ use std::task::{Poll, Waker};
 use netchan_proto::Offset;
 use netchan_proto::batch::AtomicBatch;
 use netchan_proto::client::ClientError;
-use netchan_proto::wire::{AckLevel, Note};
+use netchan_proto::wire::{AckLevel, Note, Serves};
 
 use super::{SendQueue, State, wake, wake_one};
 use crate::client::failure::client_error;
@@ -69,6 +69,9 @@ impl Entering<'_> {
         }
         if !state.serves_appends {
             return Poll::Ready(Err(client_error(&ClientError::NoAppends, &self.queue.name)));
+        }
+        if !state.serves_key_conditions && !self.batch.keys_unchanged().is_empty() {
+            return Poll::Ready(Err(client_error(&ClientError::NoKeyConditions, &self.queue.name)));
         }
         if self.batch.is_empty() && self.note.is_none() {
             return Poll::Ready(Ok(Entered { sequences: 0..0, decision: None }));
@@ -136,8 +139,10 @@ impl SendQueue {
         lock(&self.state).serves_appends
     }
 
-    pub(crate) fn set_serves_appends(&self, serves: bool) {
-        lock(&self.state).serves_appends = serves;
+    /// Notes which appends the node accepts.
+    pub(crate) fn set_serves(&self, serves: &Serves) {
+        let mut state = lock(&self.state);
+        (state.serves_appends, state.serves_key_conditions) = (serves.appends, serves.key_conditions);
     }
 
     /// The undecided append has stored no records: it had none, or its condition has failed.

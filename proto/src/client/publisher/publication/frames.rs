@@ -220,7 +220,7 @@ impl Publication {
                 PublisherEvent::Noted { next }
             }
             Some(Outgoing::Append(append))
-                if is_sent && append.if_next.is_some() && self.written <= append.first_sequence =>
+                if is_sent && append.has_condition() && self.written <= append.first_sequence =>
             {
                 if append.note.is_some() {
                     self.notes.refuse_last();

@@ -127,6 +127,11 @@ impl Publication {
             self.cut_probe();
             match &self.outgoing[self.sent] {
                 Outgoing::Note(note) => connection.publish_note(id, note),
+                Outgoing::Append(append)
+                    if !append.keys_unchanged.is_empty() && !connection.peer_serves().key_conditions =>
+                {
+                    return Err(ClientError::NoKeyConditions);
+                }
                 Outgoing::Append(append) if connection.peer_serves().appends => connection.append(id, append),
                 Outgoing::Append(_) => return Err(ClientError::NoAppends),
                 Outgoing::Batch(batch) => {

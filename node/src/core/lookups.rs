@@ -1,0 +1,34 @@
+//! Looks keys up in the channels of this node, for its own program and for peers.
+
+use netchan_proto::ChannelName;
+use netchan_proto::wire::{Lookup, LookupReply};
+use netchan_store::Store;
+
+use crate::core::node::NodeCore;
+use crate::error::Error;
+
+impl NodeCore {
+    /// The answer, if it takes only microseconds. Handing a lookup to another thread would take longer than that.
+    pub(crate) fn try_lookup(&self, asked: &Lookup) -> Option<LookupReply> {
+        let store = self.served_store()?;
+        let log =
+            store.get_unexpired(&asked.name).or_else(|| store.get_unexpired(&partition_of(store, asked)?))?;
+        store.note_use(log.name());
+        log.try_lookup(asked)
+    }
+
+    /// The answer, or `None` if the call has to be repeated, as while an index is being built. Blocks.
+    pub(crate) fn lookup(&self, asked: &Lookup) -> Result<Option<LookupReply>, Error> {
+        let name =
+            self.store().and_then(|store| partition_of(store, asked)).unwrap_or_else(|| asked.name.clone());
+        let log = self.existing_log(&name)?;
+        self.store().inspect(|store| store.note_use(&name));
+        log.lookup(asked).map_err(|error| Error::from(error).of(&name))
+    }
+}
+
+/// The partition that has the key, if the lookup names a whole channel with partitions.
+fn partition_of(store: &Store, asked: &Lookup) -> Option<ChannelName> {
+    let count = store.partitions(&asked.name).filter(|_| asked.name.partition().is_none())?;
+    asked.name.with_partition(count.of_key(asked.select.key()?)).ok()
+}

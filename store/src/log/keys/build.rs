@@ -1,0 +1,311 @@
+//! Adds a log's visible records to its runs, and writes the files of closed runs.
+
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use netchan_proto::Offset;
+use netchan_proto::batch::compression::CompressionError;
+use netchan_proto::batch::{Batch, BatchError, BatchHeader, BatchKind, HEADER_LEN, header_crc};
+
+use super::file::{self, HEAD_LEN, Head};
+use super::reader::Reader;
+use super::run::{Hole, Run, RunState};
+use super::search::{Search, Stop};
+use super::table::{Key, Place, Table};
+use crate::disk::{Open, if_found};
+use crate::log::read::{Extent, after_damage};
+use crate::log::scan::Location;
+use crate::sync::locked;
+
+/// Bytes that are read at once. Between two pieces, other searches have their turn.
+const PIECE: u64 = 1 << 20;
+/// Bytes after which a search stops building, so that a large log does not keep a thread for minutes.
+const STEP: u64 = 64 << 20;
+/// The most bytes that a search adds without blocking: about 100 microseconds of work.
+const MAX_AT_ONCE: u64 = 128 << 10;
+
+/// What is found where a batch should begin.
+enum Found {
+    Batch(Batch),
+    /// The next intact batch begins here.
+    Damage(Location),
+}
+
+impl Search<'_> {
+    /// Adds records until the index has those before `target`.
+    pub(super) fn catch_up(&self, target: Offset) -> Result<(), Stop> {
+        let (index, mut bytes) = (&self.log.keys, 0);
+        while index.end() < target {
+            if bytes >= STEP {
+                return Err(Stop::Later);
+            }
+            let building = match self.may_block {
+                true => locked(&index.building),
+                false => index.building.try_lock().map_err(|_| Stop::Later)?,
+            };
+            if !index.is_on() {
+                return Err(Stop::Later);
+            }
+            if index.end() < target {
+                let read = self.advance()?;
+                let _ = index.backlog.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+                    Some(left.saturating_sub(read))
+                });
+                bytes += read;
+            }
+            drop(building);
+            if self.may_block && bytes > 0 {
+                self.save_runs();
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a run, or adds a piece to the last one. Returns the bytes that were read.
+    fn advance(&self) -> Result<u64, Stop> {
+        let (index, first) = (&self.log.keys, locked(&self.log.state).first());
+        let extent = self.log.extent(index.end().max(first))?;
+        let last = index.runs().last().cloned();
+        let mut start = None;
+        if let Some(run) = last {
+            let mut state = run.lock();
+            let is_of_segment = Arc::ptr_eq(&run.segment, &extent.segment);
+            if is_of_segment && !state.is_closed {
+                drop(state);
+                return self.extend(&run, &extent);
+            }
+            (state.is_closed, start) = (true, is_of_segment.then_some(state.span.end));
+        }
+        self.block()?;
+        self.begin_run(&extent, start).map(|()| 0)
+    }
+
+    /// Adds a run that begins at `start`, or with its segment.
+    fn begin_run(&self, extent: &Extent, start: Option<Location>) -> Result<(), Stop> {
+        let (log, segment) = (self.log, &extent.segment);
+        let head = segment.head(&*log.env.disk).map_err(|error| log.read_error(segment, error))?;
+        // Without a head, the bytes at the beginning look like damage, and the first batch is found behind it.
+        let first =
+            start.unwrap_or(Location { offset: segment.base, pos: head.map_or(0, |head| head.data_start) });
+        let run = Run::new(Arc::clone(segment), first, Arc::clone(&log.env.key_memory));
+        let is_lost = head.is_some_and(|head| head.lost_to.is_some());
+        let saved = if is_lost { None } else { self.saved_head(&run, extent)? };
+        let mut state = run.lock();
+        if let Some(saved) = saved {
+            (state.span, state.head, state.is_closed) = (saved.span, Some(saved), true);
+        } else {
+            state.table = Some(Arc::new(Table::new(first)));
+        }
+        if is_lost {
+            state.hole = Some(Hole { from: first.offset, to: extent.end, is_declared: true });
+            (state.span.end.offset, state.is_closed) = (extent.end, true);
+        }
+        let end = state.span.end.offset;
+        drop(state);
+        let mut runs = locked(&log.keys.runs);
+        let is_first = runs.is_empty();
+        *runs = runs.iter().cloned().chain([run]).collect();
+        drop(runs);
+        log.keys.end.store(end.0, Ordering::Release);
+        if let Ok(mut has_failed) = log.keys.saving.try_lock() {
+            *has_failed = false;
+        }
+        if is_first {
+            // An earlier release removes segments without these files.
+            log.remove_key_files(segment.base);
+        }
+        Ok(())
+    }
+
+    /// The head of the run's file, if the segment still has the batches for which it was written.
+    fn saved_head(&self, run: &Arc<Run>, extent: &Extent) -> Result<Option<Head>, Stop> {
+        let read = || -> io::Result<Option<Head>> {
+            let file = self.log.env.disk.open(&self.key_path(run), Open::Read)?;
+            let (len, bytes) = (file.size()?, Reader::new(file, true).get(0, HEAD_LEN, 0)?);
+            Ok(Head::decode(&bytes, len, self.log.id, run.first))
+        };
+        let Some(head) = read().ok().flatten().filter(|head| head.span.end.offset <= extent.end) else {
+            return Ok(None);
+        };
+        let span = head.span;
+        let bytes =
+            self.segment(run)?.get(span.last_pos, HEADER_LEN, 0).map_err(|error| self.failed(run, error))?;
+        let is_last = |header: BatchHeader| {
+            Location { offset: header.base_offset, pos: span.last_pos }.after(&header) == span.end
+                && header_crc(&bytes) == span.last_crc
+        };
+        Ok(self.header(&bytes).is_some_and(is_last).then_some(head))
+    }
+
+    /// Adds the next piece of the segment to a run, and returns its length.
+    fn extend(&self, run: &Arc<Run>, extent: &Extent) -> Result<u64, Stop> {
+        let start = run.lock().span.end;
+        let left = extent.end_pos.saturating_sub(start.pos);
+        if left > MAX_AT_ONCE {
+            self.block()?;
+        }
+        let (mut reader, mut at, ahead) = (self.segment(run)?, start, left.min(PIECE) as usize);
+        while at.offset < extent.end && at.pos - start.pos < PIECE {
+            let found = self.next(run, &mut reader, extent, at, ahead)?;
+            let mut state = run.lock();
+            // The budget may have taken the table. The run grows all the same, and the next search builds all of it.
+            let RunState { table, hole, span, .. } = &mut *state;
+            let added = self.add(table.as_mut().map(Arc::make_mut), hole, at, &found);
+            let next = match added {
+                Ok(next) => next,
+                Err(error) => {
+                    drop(state);
+                    return Err(self.failed(run, error));
+                }
+            };
+            if let Found::Batch(batch) = &found {
+                (span.last_pos, span.last_crc) = (at.pos, header_crc(batch.stored()));
+            }
+            (span.end, at) = (next, next);
+            state.is_closed = state.is_full() || (extent.end_pos == u64::MAX && at.offset >= extent.end);
+            run.charge(&mut state);
+            self.log.keys.end.store(at.offset.0, Ordering::Release);
+            if state.is_closed {
+                break;
+            }
+        }
+        run.touch(self.now);
+        self.log.env.key_memory.shrink(run, self.now);
+        Ok((at.pos - start.pos).min(STEP))
+    }
+
+    /// Reads the records of a run that has neither a table nor a file.
+    pub(super) fn rebuild(&self, run: &Arc<Run>) -> Result<Arc<Table>, Stop> {
+        self.block()?;
+        let building = locked(&self.log.keys.building);
+        let end = run.lock().span.end;
+        let extent = Extent { segment: Arc::clone(&run.segment), end: end.offset, end_pos: end.pos };
+        let (mut table, mut hole, mut at) = (Table::new(run.first), None, run.first);
+        let mut reader = self.segment(run)?;
+        while at.offset < end.offset && at.pos < end.pos {
+            let found = self.next(run, &mut reader, &extent, at, (end.pos - at.pos).min(PIECE) as usize)?;
+            at =
+                self.add(Some(&mut table), &mut hole, at, &found).map_err(|error| self.failed(run, error))?;
+        }
+        let (table, mut state) = (Arc::new(table), run.lock());
+        (state.table, state.hole) = (Some(Arc::clone(&table)), hole.or(state.hole));
+        run.charge(&mut state);
+        drop((state, building));
+        self.log.env.key_memory.shrink(run, self.now);
+        Ok(table)
+    }
+
+    fn next(
+        &self,
+        run: &Run,
+        reader: &mut Reader,
+        extent: &Extent,
+        at: Location,
+        ahead: usize,
+    ) -> Result<Found, Stop> {
+        let failed = |error| self.failed(run, error);
+        let bytes = reader.get(at.pos, HEADER_LEN, ahead).map_err(failed)?;
+        let Some(header) = self.header(&bytes).filter(|header| header.base_offset == at.offset) else {
+            self.block()?;
+            let next = self.log.next_intact(reader.file(), extent, at).map_err(failed)?;
+            return Ok(Found::Damage(after_damage(extent, next).0));
+        };
+        let stored = reader.get(at.pos, header.stored_len(), ahead).map_err(failed)?;
+        Ok(Batch::verify_body(header, stored).map_or(Found::Damage(at.after(&header)), Found::Batch))
+    }
+
+    pub(super) fn header(&self, bytes: &Bytes) -> Option<BatchHeader> {
+        let header = BatchHeader::decode(bytes.first_chunk()?, &self.log.id.0).ok()?;
+        (header.kind == BatchKind::Data && !header.sparse).then_some(header)
+    }
+
+    /// Adds what was found `at` a location to a table or to a hole, and returns the next location.
+    fn add(
+        &self,
+        table: Option<&mut Table>,
+        hole: &mut Option<Hole>,
+        at: Location,
+        found: &Found,
+    ) -> io::Result<Location> {
+        let (next, is_intact) = match (found, table) {
+            (Found::Damage(next), _) => (*next, next.offset == at.offset),
+            (Found::Batch(batch), None) => (at.after(batch.header()), true),
+            (Found::Batch(batch), Some(table)) => {
+                let (mut records, len) = (batch.records(), batch.stored().len());
+                while let Some(record) = records.next_if(|_, _| true) {
+                    if let Some(key) = record.key() {
+                        table.add(
+                            &Key::new(self.log.id, key),
+                            Place { offset: record.offset, pos: at.pos, len },
+                        );
+                    }
+                }
+                let rest = records.next().and_then(Result::err);
+                rest.map_or(Ok(()), check_codec)?;
+                (at.after(batch.header()), rest.is_none())
+            }
+        };
+        if !is_intact {
+            let from = hole.map_or(at.offset, |hole| hole.from);
+            *hole = Some(Hole { from, to: next.offset, is_declared: false });
+        }
+        Ok(next)
+    }
+
+    /// Drops the runs of removed segments, and moves the tables of closed runs into files.
+    pub(super) fn save_runs(&self) {
+        let index = &self.log.keys;
+        let Ok(mut has_failed) = index.saving.try_lock() else { return };
+        let (oldest, may_write) = {
+            let state = locked(&self.log.state);
+            (state.segments[0].base, state.check_index().is_ok() && !self.log.env.is_read_only)
+        };
+        let runs = {
+            let mut runs = locked(&index.runs);
+            if runs.first().is_some_and(|run| run.segment.base < oldest) {
+                *runs = runs.iter().filter(|run| run.segment.base >= oldest).cloned().collect();
+            }
+            Arc::clone(&runs)
+        };
+        for run in runs.iter().filter(|_| may_write) {
+            if !*has_failed && let Err(error) = self.save(run) {
+                tracing::debug!(channel = %self.log.name, %error, "cannot write a file of the index; keeping it in memory");
+                let _ = self.log.env.disk.remove_file(&self.key_path(run));
+                *has_failed = true;
+            }
+        }
+    }
+
+    fn save(&self, run: &Arc<Run>) -> io::Result<()> {
+        let (span, table) = match &*run.lock() {
+            RunState { is_closed: true, hole: None, head: None, table: Some(table), span, .. } => {
+                (*span, Arc::clone(table))
+            }
+            _ => return Ok(()),
+        };
+        let (disk, path) = (&*self.log.env.disk, self.key_path(run));
+        let (head, bytes) = file::encode(self.log.id, span, &table);
+        // Records need the last space of the volume more than a cache does.
+        if self.log.env.volume_shortfall(bytes.len() as u64) > 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        if_found(disk.remove_file(&path))?;
+        disk.open(&path, Open::CreateNew)?.write_all_at(&[IoSlice::new(&bytes)], 0)?;
+        let mut state = run.lock();
+        (state.head, state.table) = (Some(head), None);
+        run.charge(&mut state);
+        Ok(())
+    }
+}
+
+/// Fails if the records of a batch are intact, and this build lacks their compression.
+pub(super) fn check_codec(error: BatchError) -> io::Result<()> {
+    match error {
+        BatchError::Compression(CompressionError::Without(_)) => {
+            Err(io::Error::new(io::ErrorKind::Unsupported, error))
+        }
+        _ => Ok(()),
+    }
+}

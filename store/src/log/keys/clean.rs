@@ -1,0 +1,252 @@
+//! Cleans a log that keeps only the newest record of each key. No segment is ever rewritten.
+//!
+//! While the log is larger than twice its live bytes and two segments, the cleaner appends the live records of the oldest segment again,
+//! and removes that segment once all that was queued is durable. So a crash leaves at most repeats. A deletion is never moved: all earlier
+//! records of its key are in the same segment or were removed before.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use netchan_proto::batch::known_headers::MOVED;
+use netchan_proto::batch::{Batch, BatchSpan};
+use netchan_proto::keys::index_hash;
+use netchan_proto::limits::MAX_HEADERS;
+use netchan_proto::{AsRecord, NewRecord, Offset, Record, RecordRef};
+
+use super::build::check_codec;
+use super::recent::MOVED_LEN;
+use super::search::{Search, Stop};
+use crate::LogError;
+use crate::log::gate::Cause;
+use crate::log::handle::{Log, LogCore};
+use crate::log::segment::Segment;
+use crate::log::state::Refusal;
+use crate::sync::locked;
+use crate::table_sizes::table_sizes;
+
+/// Records that are moved, and new keys that are compared, while senders wait for the state's lock.
+const AT_ONCE: usize = 256;
+/// Senders wait once a log that is being cleaned has grown by so many segments, and by a quarter. With less they would wait in each burst.
+const MAX_GROWTH: u64 = 8;
+
+#[derive(Default)]
+pub(super) struct Cleaner {
+    /// No record before this is live any more.
+    next: Offset,
+    /// The least bytes that the log has had since its cleaning became due.
+    least: Option<u64>,
+}
+
+impl LogCore {
+    /// Returns true if senders are faster than the cleaner, so that the log would grow without a bound.
+    pub(super) fn is_cleaning_behind(&self) -> bool {
+        if !self.keys.is_cleaning_due.load(Ordering::Relaxed) {
+            return false;
+        }
+        let mut cleaner = locked(&self.keys.cleaner);
+        let (bytes, segment) = (self.bytes(), locked(&self.writer).segment_limit());
+        let least = cleaner.least.map_or(bytes, |least| least.min(bytes));
+        cleaner.least = Some(least);
+        bytes - least > (MAX_GROWTH * segment).max(least / 4)
+    }
+
+    /// Cleans the next piece of the log, if that is due. Returns true if there may be more to do now.
+    pub(super) fn clean(&self) -> bool {
+        let Some(log) = self.this.upgrade().map(Log) else { return false };
+        let (mut cleaner, is_due) = (locked(&self.keys.cleaner), &self.keys.is_cleaning_due);
+        // A segment that is closed from here on makes it due again.
+        if !is_due.swap(false, Ordering::Relaxed) {
+            return false;
+        }
+        let visible = log.visible();
+        let (has_more, stays_due) = match cleaner.step(&log) {
+            Ok(Step::Done) => (false, false),
+            Ok(Step::More) | Err(Stop::Later) => (true, true),
+            // The log is trimmed again when a cursor has moved, or when it tries again to write.
+            Ok(Step::Held) | Err(Stop::Failed(LogError::Stalled { .. })) => (false, true),
+            Err(Stop::Failed(error @ (LogError::Damaged { .. } | LogError::Io { .. }))) => {
+                tracing::error!(channel = %self.name, %error, "cannot remove the old records of keys; run `netchan verify`");
+                (false, false)
+            }
+            Err(Stop::Failed(_)) => (false, false),
+        };
+        is_due.fetch_or(stays_due, Ordering::Relaxed);
+        if !stays_due {
+            self.keys.cleaned_at.store(visible.0, Ordering::Relaxed);
+        }
+        if !has_more {
+            cleaner.least = None;
+        }
+        has_more
+    }
+}
+
+enum Step {
+    Done,
+    More,
+    /// A cursor needs the oldest records.
+    Held,
+}
+
+impl Cleaner {
+    fn step(&mut self, log: &Log) -> Result<Step, Stop> {
+        let (core, search) = (&*log.0, Search::new(&log.0, true));
+        let (retention, segment_len) = {
+            let writer = locked(&core.writer);
+            (writer.options.retention, writer.segment_limit())
+        };
+        let (oldest, end, first) = {
+            let state = locked(&core.state);
+            // A sealed log can take no moved records.
+            let [oldest, next, ..] = &state.segments[..] else { return Ok(Step::Done) };
+            if state.sealed_at.is_some() {
+                return Ok(Step::Done);
+            }
+            (Arc::clone(oldest), next.base, state.first())
+        };
+        let bytes = core.bytes();
+        if self.next <= first {
+            let (total, live) =
+                if bytes > 2 * segment_len { search.live_bytes(&search.view()?)? } else { (0, 0) };
+            if total <= 2 * (live + segment_len) {
+                return Ok(Step::Done);
+            }
+        }
+        // Asked first, since moving records that cannot go would only make the log larger.
+        if !core.may_remove(&retention, end, Cause::Limit { bytes }) {
+            return Ok(Step::Held);
+        }
+        if self.next < end {
+            self.next = move_piece(log, &search, &oldest, self.next.max(first))?;
+        }
+        if self.next < end {
+            return Ok(Step::More);
+        }
+        // Each record that was left behind has a visible successor, and only a sync makes sure that this is durable.
+        log.sync()?;
+        let writer = locked(&core.writer);
+        if writer.is_stopped {
+            return Ok(Step::Done);
+        }
+        let may_go = core.may_remove(&writer.options.retention, end, Cause::Limit { bytes });
+        Ok(if may_go && core.remove_oldest(&oldest) { Step::More } else { Step::Held })
+    }
+}
+
+/// Appends the live records of the next piece of a segment again, and returns the end of that piece.
+fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -> Result<Offset, Stop> {
+    let is_lost =
+        || segment.head(&*log.0.env.disk).is_ok_and(|head| head.is_some_and(|head| head.lost_to.is_some()));
+    let piece = match log.read(from, table_sizes().cleaned_bytes) {
+        Err(LogError::Damaged { to, .. }) if is_lost() => return Ok(to),
+        piece => piece?,
+    };
+    let (mut records, mut rest) = (Vec::new(), piece.bytes);
+    while !rest.is_empty() {
+        let batch = Batch::verify(rest.split_to(BatchSpan::at(&rest).len), &log.id().0);
+        let read =
+            batch.and_then(|batch| batch.records().try_for_each(|record| record.map(|it| records.push(it))));
+        if let Err(error) = read {
+            check_codec(error).map_err(|error| log.0.read_error(segment, error))?;
+            return Err(LogError::Damaged {
+                log: log.id(),
+                path: segment.path.clone(),
+                from,
+                to: piece.next,
+            }
+            .into());
+        }
+    }
+    records.retain(|record| record.offset >= from);
+    // A hash among the recent ones only hints at a newer record. The next round asks the index, which compares the keys.
+    while !records.is_empty() {
+        let held = Held::new(&log.0);
+        let view = search.view()?;
+        search.retain_live(&view, &mut records)?;
+        if !records.is_empty() {
+            records = log.0.append_moved(records, view.end.offset)?;
+            drop(held);
+            log.sync()?;
+        }
+    }
+    Ok(piece.next)
+}
+
+/// Keeps the recent keys from the visible end on, until it is dropped.
+struct Held<'a>(&'a LogCore);
+
+impl Held<'_> {
+    fn new(log: &LogCore) -> Held<'_> {
+        let mut state = locked(&log.state);
+        let visible = state.visible();
+        state.recent.iter_mut().for_each(|recent| recent.held_from = Some(visible));
+        Held(log)
+    }
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        locked(&self.0.state).recent.iter_mut().for_each(|recent| recent.held_from = None);
+    }
+}
+
+impl LogCore {
+    /// Queues the records again whose keys have no record from `checked` on, and returns those that may have one.
+    fn append_moved(&self, records: Vec<Record>, mut checked: Offset) -> Result<Vec<Record>, LogError> {
+        let hash_of = |(at, record): (usize, &Record)| Some((index_hash(self.id, record.key()?), at));
+        let mut hashes: Vec<(u64, usize)> = records.iter().enumerate().filter_map(hash_of).collect();
+        hashes.sort_unstable();
+        let mut is_doubtful = vec![false; records.len()];
+        let doubt = |newer: &[u64], is_doubtful: &mut [bool]| {
+            for hash in newer {
+                let from = hashes.partition_point(|(known, _)| known < hash);
+                hashes[from..]
+                    .iter()
+                    .take_while(|(known, _)| known == hash)
+                    .for_each(|(_, at)| is_doubtful[*at] = true);
+            }
+        };
+        let (clock, mut left) = (&*self.env.options.clock, Vec::new());
+        for (number, chunk) in records.chunks(AT_ONCE).enumerate() {
+            let headers: Vec<Vec<u8>> = chunk.iter().map(moved_headers).collect();
+            let mut state = loop {
+                let state = locked(&self.state);
+                let newer = state.recent.as_ref().and_then(|recent| recent.since(checked));
+                let newer: Vec<u64> = newer.ok_or(LogError::NoIndex)?.collect();
+                checked = state.queued;
+                // The last look keeps the lock, so that no sender comes between it and the move.
+                let state = Some(state).filter(|_| newer.len() <= AT_ONCE);
+                doubt(&newer, &mut is_doubtful);
+                if let Some(state) = state {
+                    break state;
+                }
+            };
+            match &state.refusal {
+                // A volume that is nearly full still has room for the moves that will free some.
+                None | Some(Refusal::NoSpace(_)) => state.begin_epoch(clock),
+                Some(Refusal::Stalled(why)) => return Err(LogError::Stalled { why: Arc::clone(why) }),
+                Some(_) => return Err(LogError::Closed),
+            }
+            for ((record, headers), is_doubtful) in
+                chunk.iter().zip(&headers).zip(&is_doubtful[number * AT_ONCE..])
+            {
+                match is_doubtful {
+                    true => left.push(record.clone()),
+                    false => state.push(&RecordRef { headers, ..record.as_ref() }, None, clock),
+                }
+            }
+            checked = state.queued;
+        }
+        Ok(left)
+    }
+}
+
+/// The headers of a record once it is moved. Only an earlier release can have stored one without room for another.
+fn moved_headers(record: &Record) -> Vec<u8> {
+    let own = record.as_ref().headers;
+    let was_moved = record.headers().last().is_some_and(|(name, _)| name == MOVED);
+    if was_moved || own.len() + MOVED_LEN > MAX_HEADERS {
+        return own.to_vec();
+    }
+    [own, NewRecord::default().header(MOVED, record.timestamp.to_rfc3339()).as_record().headers].concat()
+}

@@ -1,0 +1,160 @@
+//! The index of a log's keys, and the cleaning of a log that keeps only the newest record of each (spec/33-keys.md).
+//!
+//! The index follows the log as a reader does, so a commit never waits for it. It divides the visible records into *runs*, and knows of
+//! each run where the records of its keys are. A search asks the runs from the newest back.
+//!
+//! ```text
+//!   segments  |          0.log          |      900.log       |
+//!   runs      |  0.keys   |  450.keys   | 900.keys | growing |    not indexed yet    | not visible yet |
+//!   recent                                                [ the hashes of the newest keys ............ ]
+//! ```
+//!
+//! All that a run knows is a cache. It is a table in memory, or a file, and when both are missing the records are read again.
+//!
+//! | files | contents |
+//! |---|---|
+//! | `recent` | the keys of the newest records, under the lock of the log's state |
+//! | `table`, `bloom`, `file`, `reader` | the keys of one run in memory and on disk; reading with or without blocking |
+//! | `run`, `memory` | a run and its caches; the budget for those of all logs |
+//! | `search`, `build` | a search through the runs; adding records to them |
+//! | `lookup`, `condition` | what readers and senders call |
+//! | `live`, `clean` | how much of a log is still current; moving that out of the oldest segment |
+//! | `upkeep` | the work in the background |
+//!
+//! Locks are taken in the order cleaner, writer, building, saving, run, state. Nobody opens a file while it holds the lock of a run, since
+//! that may close the files of any run.
+
+mod bloom;
+mod build;
+mod clean;
+mod condition;
+mod file;
+mod live;
+mod lookup;
+mod memory;
+mod reader;
+mod recent;
+mod run;
+mod search;
+mod table;
+mod upkeep;
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use netchan_proto::{Keys, Offset};
+
+use self::clean::Cleaner;
+pub(super) use self::memory::KeyMemory;
+pub(super) use self::recent::Recent;
+use self::run::Run;
+use self::upkeep::Turn;
+use super::handle::{Log, LogCore};
+use super::waiters::wake_all;
+use crate::sync::{Mutex, locked};
+
+/// The index of one log. It has no runs while it is off.
+#[derive(Default)]
+pub(super) struct KeyIndex {
+    is_on: AtomicBool,
+    /// Consecutive, and the oldest first. Only the last one grows. A search clones the list, and needs no lock afterwards.
+    runs: Mutex<Arc<[Arc<Run>]>>,
+    /// The end of the records in `runs`.
+    end: AtomicU64,
+    /// Held while records are read for a run, so that two threads never read the same ones.
+    building: Mutex<()>,
+    /// Held while files are written. True after a failure, until the next run begins.
+    saving: Mutex<bool>,
+    /// The runs that have files open, the latest last.
+    open_runs: Mutex<VecDeque<Weak<Run>>>,
+    /// About the bytes that were written since the index last had all records.
+    backlog: AtomicU64,
+    turn: Mutex<Turn>,
+    /// The log may have enough old records to be cleaned.
+    is_cleaning_due: AtomicBool,
+    /// The visible end when the cleaner last found nothing to do.
+    cleaned_at: AtomicU64,
+    cleaner: Mutex<Cleaner>,
+}
+
+impl KeyIndex {
+    #[inline]
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    fn runs(&self) -> Arc<[Arc<Run>]> {
+        Arc::clone(&locked(&self.runs))
+    }
+
+    fn end(&self) -> Offset {
+        Offset(self.end.load(Ordering::Acquire))
+    }
+
+    /// Closes the files of all runs. Current reads have their own handles.
+    pub(super) fn close_files(&self) {
+        let open = std::mem::take(&mut *locked(&self.open_runs));
+        open.iter().filter_map(Weak::upgrade).for_each(|run| run.close_files());
+    }
+}
+
+impl Log {
+    /// What the channel does with the keys of its records.
+    #[must_use]
+    pub fn keys(&self) -> Keys {
+        let state = locked(&self.0.state);
+        match state.recent {
+            None => Keys::None,
+            Some(_) if state.retention.is_latest() => Keys::Latest,
+            Some(_) => Keys::Indexed,
+        }
+    }
+}
+
+impl LogCore {
+    /// Turns the index on. It is built when it is needed.
+    pub(crate) fn begin_index(&self) {
+        let mut state = locked(&self.state);
+        if state.recent.is_none() {
+            state.recent = Some(Box::new(Recent::new(self.id, state.queued, state.retention.is_latest())));
+            self.keys.cleaned_at.store(state.visible().0, Ordering::Relaxed);
+            self.keys.is_on.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Turns the index off, and removes its files. Blocks on the disk.
+    pub(crate) fn end_index(&self) {
+        let (_building, _saving) = (locked(&self.keys.building), locked(&self.keys.saving));
+        locked(&self.state).recent = None;
+        self.keys.is_on.store(false, Ordering::Relaxed);
+        *locked(&self.keys.runs) = Arc::default();
+        self.keys.end.store(0, Ordering::Release);
+        self.remove_key_files(Offset::NONE);
+    }
+
+    /// Removes the files of the runs that begin before `end`, whoever has written them.
+    fn remove_key_files(&self, end: Offset) {
+        let disk = &*self.env.disk;
+        if self.env.is_read_only {
+            return;
+        }
+        for name in disk.list(&self.dir).unwrap_or_default() {
+            if file::first_of(&name).is_some_and(|first| first < end) {
+                // One that stays is never used, and goes with the next segment.
+                let _ = disk.remove_file(&format!("{}/{name}", self.dir));
+            }
+        }
+    }
+
+    /// Has senders wait for the work in the background, or lets them go on.
+    fn pause_appends(&self, is_paused: bool) {
+        let mut wake = Vec::new();
+        let mut state = locked(&self.state);
+        if std::mem::replace(&mut state.queue.is_paused, is_paused) && !is_paused {
+            state.waiters.capacity.take_all(&mut wake);
+        }
+        drop(state);
+        wake_all(wake);
+    }
+}
