@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use netchan_proto::batch::Batch;
 use netchan_proto::conn::auth::Hash;
-use netchan_proto::wire::{FRAME_HEADER_LEN, FrameHeader, Message, PREFACE, Range, StreamId};
+use netchan_proto::wire::{
+    FRAME_HEADER_LEN, FoundRecord, FrameHeader, Lookup, LookupReply, Message, PREFACE, Range, Reply, Request,
+    Select, StreamId,
+};
 use netchan_proto::{Compression, ErrorCode, LogId, Record};
 
 /// The id of the log in all examples.
@@ -47,6 +50,9 @@ fn message_form(stream: StreamId, message: &Message) -> String {
         Message::Data(Range { at, bytes }) | Message::Publish(Range { at, bytes }) => {
             format!("{{ at: {at}, range: {} bytes }}", bytes.len())
         }
+        // Debug output has only the lengths of keys and payloads.
+        Message::Request(Request::Lookup(asked)) => lookup_form(asked),
+        Message::Reply(Reply::Lookup(page)) => page_form(page),
         Message::Close(code) => format!("({code})"),
         _ => {
             let debug = match message {
@@ -82,6 +88,51 @@ fn message_form(stream: StreamId, message: &Message) -> String {
         fields.replace(&format!("{note:?}"), &format!("({:?})", String::from_utf8_lossy(note.bytes())))
     });
     format!("{kind} {stream} {}", plain(&fields)).trim_end().to_owned()
+}
+
+fn text(bytes: &[u8]) -> String {
+    format!("{:?}", String::from_utf8_lossy(bytes))
+}
+
+fn key_form(key: Option<&Bytes>) -> String {
+    key.map_or("None".to_owned(), |key| text(key))
+}
+
+fn lookup_form(asked: &Lookup) -> String {
+    let kind = match asked.select {
+        Select::Newest(_) => "Newest",
+        Select::History(_) => "History",
+        _ => "EachKey",
+    };
+    let after = match asked.after {
+        Some((position, next)) => format!("Some({{ position: {position:?}, next: {next} }})"),
+        None => "None".to_owned(),
+    };
+    let (name, key) = (asked.name.as_str(), key_form(asked.select.key()));
+    format!("{{ name: {name:?}, kind: {kind}, key: {key}, after: {after} }}")
+}
+
+fn page_form(page: &LookupReply) -> String {
+    let LookupReply { position, next, is_first, partition, .. } = page;
+    let content = page.content.as_ref().map(|content| content.as_str());
+    let records = page.records.iter().map(found_form).collect::<Vec<_>>().join(", ");
+    format!(
+        "{{ position: {position:?}, next: {next:?}, first: {is_first}, partition: {partition:?}, content: {content:?}, records: [{records}] }}"
+    )
+}
+
+fn found_form(FoundRecord { record, epoch, is_whole, .. }: &FoundRecord) -> String {
+    let headers: Vec<_> =
+        record.headers().map(|(name, value)| format!("[{name:?}, {}]", text(value))).collect();
+    format!(
+        "{{ offset: {}, time: {}, epoch: {}, whole: {is_whole}, key: {}, headers: [{}], payload: {} }}",
+        record.offset,
+        record.timestamp.0,
+        epoch.0,
+        key_form(record.key()),
+        headers.join(", "),
+        text(&record.payload),
+    )
 }
 
 /// Simplifies debug output: omits the names of types that contain one number, and writes bytes in
@@ -124,6 +175,8 @@ fn plain(debug: &str) -> String {
         .replace(", known: None", "")
         .replace(", appends: false", "")
         .replace(", codecs: []", "")
+        .replace(", key_conditions: false", "")
+        .replace(", keys_unchanged: []", "")
         .replace(", address: None", "")
         .replace(", binding: None", "");
     let mut out = String::new();
@@ -190,7 +243,6 @@ fn batch_form(bytes: &[u8], seed: &[u8; 16]) -> String {
 }
 
 fn record_form(record: &Record) -> String {
-    let text = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
     let mut form = format!("{} at {}: {}", record.offset, record.timestamp.0, text(&record.payload));
     if let Some(key) = record.key() {
         form += &format!(" key {}", text(key));
