@@ -188,7 +188,9 @@ impl LookupReply {
         };
         let (input, content) = maybe_content(input)?;
         let (mut input, count) = le_u16(input)?;
-        let mut records: Vec<FoundRecord> = Vec::new();
+        // A list that doubles could take ten times the bytes that have come.
+        let room = usize::from(count).min(input.len() / RECORD_FIELDS);
+        let mut records: Vec<FoundRecord> = Vec::with_capacity(room);
         for _ in 0..count {
             let found;
             (input, found) = FoundRecord::parse(input)?;
