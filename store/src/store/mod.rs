@@ -290,7 +290,7 @@ impl Store {
         }
         let channels = self.all_channels();
         let open: Vec<_> = channels.iter().filter_map(|channel| locked(&channel.slot).log.clone()).collect();
-        open.into_iter().for_each(|log| log.0.clean_before_close());
+        open.iter().for_each(crate::Log::clean_before_close);
         for channel in &channels {
             // The threads end when nothing is queued, which appends could delay forever.
             if let Some(log) = &locked(&channel.slot).log {

@@ -33,6 +33,7 @@ mod disk_format;
 mod full_disk;
 mod idle_logs;
 mod kept_sizes;
+mod keys;
 mod later_formats;
 mod listing;
 mod log;

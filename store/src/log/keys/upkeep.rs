@@ -4,10 +4,10 @@
 
 use std::sync::atomic::Ordering;
 
-use netchan_proto::Offset;
+use netchan_proto::{Keys, Offset};
 
 use super::search::{Search, Stop};
-use crate::log::handle::LogCore;
+use crate::log::handle::{Log, LogCore};
 use crate::sync::locked;
 use crate::table_sizes::table_sizes;
 
@@ -26,6 +26,16 @@ pub(super) enum Turn {
     Taken,
     /// The same, and there is work that this thread may not have seen.
     Again,
+}
+
+impl Log {
+    /// Cleans before the log is closed. A channel that only short programs write to would otherwise never be cleaned.
+    pub(crate) fn clean_before_close(&self) {
+        // The queued records may fill a segment, which makes the cleaning due.
+        if self.keys() == Keys::Latest && (self.queued() == self.durable() || self.sync().is_ok()) {
+            let _ = (0..PIECES_AT_CLOSE).all(|_| self.0.clean());
+        }
+    }
 }
 
 impl LogCore {
@@ -83,7 +93,7 @@ impl LogCore {
     /// Has the cleaner look at a log that keeps the latest records, if it has new ones.
     pub(in crate::log) fn consider_cleaning(&self) {
         let state = locked(&self.state);
-        if state.retention.is_latest() && state.visible().0 != self.keys.cleaned_at.load(Ordering::Relaxed) {
+        if state.retention.is_latest() && state.queued.0 != self.keys.cleaned_at.load(Ordering::Relaxed) {
             self.keys.is_cleaning_due.store(true, Ordering::Relaxed);
         }
     }
@@ -93,11 +103,6 @@ impl LogCore {
         if self.keys.is_cleaning_due.load(Ordering::Relaxed) {
             self.schedule_keys();
         }
-    }
-
-    /// Cleans before the log is closed. A channel that only short programs write to would otherwise never be cleaned.
-    pub(crate) fn clean_before_close(&self) {
-        let _ = (0..PIECES_AT_CLOSE).all(|_| self.clean());
     }
 
     /// Waits for a file that is being written. A log that is closed or deleted begins no further one.
