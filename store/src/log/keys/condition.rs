@@ -22,6 +22,13 @@ impl Log {
     /// # Errors
     /// The log is closed, or cannot be read.
     pub fn check_keys(&self, check: &KeyCheck) -> Result<Position, LogError> {
+        // Records that were queued before the index was turned on are neither among the recent ones nor visible to the index.
+        let has_unknown = |state: &State| {
+            state.recent.as_ref().is_some_and(|recent| recent.since(state.visible()).is_none())
+        };
+        if has_unknown(&locked(&self.0.state)) {
+            self.sync()?;
+        }
         let (search, since) = (Search::new(&self.0, true), check.since);
         // No log has this position, so the append gets its conflict like any other, after the check for duplicates.
         let changed = Position { log: LogId::NONE, ..since };
