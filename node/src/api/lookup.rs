@@ -197,6 +197,29 @@ impl<Rt: Runtime> Lookup<Rt> {
         })
     }
 
+    /// As [`history`](Self::history), for a server whose clients choose the key. Each record comes with the position at which a receiver gets
+    /// it first.
+    ///
+    /// # Errors
+    /// Like [`get`](Self::get); [`ErrorKind::TooLarge`] if the key's records, with those before a deletion, take more than `max_bytes` of memory.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn history_within(
+        &self,
+        key: impl AsRef<[u8]>,
+        max_bytes: usize,
+    ) -> Rt::Output<Result<History<(Position, Record)>, Error>> {
+        let (inner, select) = (Arc::clone(&self.0), Select::History(Bytes::copy_from_slice(key.as_ref())));
+        Rt::try_run(async move {
+            let Found { position, records, .. } = inner.all_pages(select, max_bytes).await?;
+            let start = records.iter().rposition(|found| found.record.is_deletion()).map_or(0, |at| at + 1);
+            let placed = |found: FoundRecord| (start_of(&found, position), found.record);
+            Ok(History { records: records.into_iter().skip(start).map(placed).collect(), position })
+        })
+    }
+
     /// Returns the newest record of each key, also if that is a deletion. Each comes with the position at which a receiver gets it first.
     ///
     /// # Errors
@@ -219,31 +242,40 @@ impl<Rt: Runtime> Lookup<Rt> {
         take: impl FnOnce(Found) -> Result<T, Error> + Send + 'static,
     ) -> Rt::Output<Result<T, Error>> {
         let inner = Arc::clone(&self.0);
-        Rt::try_run(async move { take(inner.all_pages(select).await?) })
+        Rt::try_run(async move { take(inner.all_pages(select, usize::MAX).await?) })
     }
 }
 
 impl<Rt: Runtime> Inner<Rt> {
-    async fn all_pages(&self, select: Select) -> Result<Found, Error> {
+    async fn all_pages(&self, select: Select, max_bytes: usize) -> Result<Found, Error> {
         if let Some(len) = select.key().map(Bytes::len).filter(|len| *len > MAX_LOOKUP_KEY) {
             let text = format!("the key has {len} bytes, but at most {MAX_LOOKUP_KEY} can be looked up");
             return Err(Error::new(ErrorKind::TooLarge, text).of(&self.name));
         }
         let (mut asked, mut records) = (wire::Lookup::new(self.name.clone(), select), Vec::new());
+        let mut bytes = 0_usize;
         'pages: loop {
             let mut page = self.driver.ask(&asked).await?;
             self.check_content(&page)?;
             let name = page
                 .partition
                 .map_or(Ok(self.name.clone()), |number| self.name.base().with_partition(number))?;
-            for found in page.records.iter_mut().filter(|found| !found.is_whole) {
-                // Its future is large, and would make that of each lookup so.
-                match Box::pin(self.receive(&name, start_of(found, page.position))).await? {
-                    Some(record) => found.record = record,
-                    None => {
-                        asked.after = None;
-                        continue 'pages;
+            bytes = if page.is_first { 0 } else { bytes };
+            for found in &mut page.records {
+                if !found.is_whole {
+                    // Its future is large, and would make that of each lookup so.
+                    match Box::pin(self.receive(&name, start_of(found, page.position))).await? {
+                        Some(record) => found.record = record,
+                        None => {
+                            asked.after = None;
+                            continue 'pages;
+                        }
                     }
+                }
+                bytes = bytes.saturating_add(size_of::<FoundRecord>() + found.byte_len());
+                if bytes > max_bytes {
+                    let text = format!("the records of the key take more than {max_bytes} bytes");
+                    return Err(Error::new(ErrorKind::TooLarge, text).of(&self.name));
                 }
             }
             if page.is_first {
