@@ -15,6 +15,12 @@ pub(crate) const MAX_HEAD: usize = 32 << 10;
 pub(crate) const MAX_BODY: usize = netchan_proto::limits::MAX_PAYLOAD;
 /// Bytes of the bodies of all current requests.
 pub(crate) const BODY_MEMORY: usize = 128 << 20;
+/// Bytes of the large values and histories of keys that are being sent.
+pub(crate) const VALUE_MEMORY: usize = 128 << 20;
+/// Bytes that the records of a history take in memory. The largest record must fit.
+pub(crate) const MAX_HISTORY: usize = 2 * MAX_BODY;
+/// Lookups in one channel at the same time. Each may hold a whole history, and further ones wait.
+pub(crate) const LOOKUPS: usize = 8;
 /// Bytes of a media type, of `Stream-Seq` and of `Producer-Id`. A note has room for one of them.
 pub(crate) const MAX_TEXT: usize = 200;
 /// The answer to a long poll takes no more records once it has this many bytes. Longer responses are sent in such parts.

@@ -138,6 +138,10 @@ impl Refusal {
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     }
 
+    pub(crate) fn busy(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::TOO_MANY_REQUESTS, "busy", message).with(RETRY_AFTER, 1)
+    }
+
     pub(crate) fn unavailable(message: impl Display) -> Refusal {
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message).with(RETRY_AFTER, 1)
     }
@@ -184,6 +188,11 @@ impl From<Error> for Refusal {
             | ErrorKind::Content
             | ErrorKind::Denied
             | ErrorKind::Conflict { .. } => Refusal::conflict(error),
+            ErrorKind::NoIndex => {
+                let message =
+                    "the channel has no index of its keys; `netchan set NAME --keys indexed` adds one";
+                Refusal::new(StatusCode::CONFLICT, "no_index", message)
+            }
             ErrorKind::Forgotten => {
                 let message = "the channel has forgotten this Producer-Id or its \
                                Stream-Seq; compare with its last records, and continue with a new Producer-Id and no Stream-Seq";

@@ -191,11 +191,18 @@ impl Routes {
         let channel =
             |prefix| path.strip_prefix(prefix).map(|name| ChannelName::new(name).map_err(Refusal::invalid));
         let client = Client::of(request, &self.node, &self.origins, &self.keys);
+        let admit = || match request.method == Method::GET && request.extensions.get::<Crowded>().is_some() {
+            true => Err(Refusal::unavailable("the node has too many readers; try again")),
+            false => Ok(()),
+        };
         if let Some(name) = channel("/v1/stream/").transpose()? {
-            if request.method == Method::GET && request.extensions.get::<Crowded>().is_some() {
-                return Err(Refusal::unavailable("the node has too many readers; try again"));
-            }
+            admit()?;
             return self.streams.respond(client.for_channel(&name), name, request, body).await;
+        }
+        if let Some(name) = channel("/v1/key/").transpose()? {
+            admit()?;
+            // Its future is large, and each append would have to copy that room.
+            return Box::pin(self.streams.respond_for_key(client, name, request, body)).await;
         }
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return Err(Refusal::method("GET, HEAD"));

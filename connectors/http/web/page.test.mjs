@@ -234,6 +234,13 @@ test("a channel shows its settings, counts a worker once, and does not list the 
   await texts(page, "td .badge").toSatisfy((kinds) => `${kinds.sort()}` === "group,receiver");
 });
 
+test("a channel shows what it does with keys", async () => {
+  const node = await start();
+  await node.run(["create", "seats", "--keys", "latest"]);
+  const page = await open(`${node.url}/#channel=seats`);
+  await texts(page, "[aria-label=Settings] dd").toEqual(["sync", "keeps the latest record of each key", "latest"]);
+});
+
 test("plain words are a search, which can go further back", async () => {
   const node = await start();
   await send(node, "app", ["Can't find C:\\Temp", ...range(0, 20_000), "caf\\u00e9"]);

@@ -1,6 +1,6 @@
 //! The settings of the channel that the page shows.
 
-use netchan::{Content, LogOptions, Settings, WhenFull};
+use netchan::{Content, Keys, LogOptions, Settings, WhenFull};
 use netchan_formats::time::rfc3339;
 use serde_json::{Value, json};
 
@@ -8,17 +8,23 @@ use serde_json::{Value, json};
 pub(super) fn json(settings: &Settings, content: Option<&Content>) -> Value {
     let LogOptions { durability, compression, retention, unsealable, .. } =
         settings.apply_to(&LogOptions::default());
+    // That mode is stored as a huge minimum of records, which is all that an earlier release reports of it.
+    let (keys, keep_records) = match retention.is_latest() {
+        true => (Keys::Latest, None),
+        false => (settings.key_mode().unwrap_or_default(), retention.keep_records),
+    };
     json!({
         "content": content.map(Content::as_str),
         "durability": durability.to_string(),
         "compression": compression.to_string(),
+        "keys": keys.to_string(),
         "unsealable": unsealable,
         "max_age": retention.max_age.map(|age| age.as_secs_f64()),
         "max_bytes": retention.max_bytes,
         "max_records": retention.max_records,
         "min_free": retention.min_free,
         "keep_bytes": retention.keep_bytes,
-        "keep_records": retention.keep_records,
+        "keep_records": keep_records,
         "hold_cursors": retention.hold_cursors,
         "queue": retention.is_queue(),
         "ceiling": retention.ceiling,

@@ -87,6 +87,8 @@ function summary({ name, first, next, bytes, last_time }, rates, now) {
 function settingsCard(settings) {
   const { max_age, max_bytes, max_records, min_free, keep_bytes, keep_records, hold_cursors, ceiling } = settings;
   const { content, durability, compression, queue, unsealable, when_full, expire_idle, expire_at } = settings;
+  const { keys } = settings;
+  const unlimited = keys === "latest" ? "keeps the latest record of each key" : "keeps everything";
   const list = (/** @type {(string | false | null)[]} */ ...parts) => parts.filter(Boolean).join(", ");
   const limits = list(
     max_age !== null && duration(max_age),
@@ -96,7 +98,8 @@ function settingsCard(settings) {
   );
   const values = facts({
     Durability: durability,
-    Retention: limits || (queue ? "deletes finished jobs" : "keeps everything"),
+    Retention: limits || (queue ? "deletes finished jobs" : unlimited),
+    Keys: keys !== "none" && keys,
     "Keeps at least": list(!!keep_bytes && size(keep_bytes), !!keep_records && plural(keep_records, "record")),
     "Holds for cursors": !!hold_cursors && !queue && size(hold_cursors),
     Ceiling: ceiling !== null && `${size(ceiling)}, then ${when_full}`,

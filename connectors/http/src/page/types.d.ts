@@ -37,6 +37,7 @@ interface Settings extends Record<Limit, number | null> {
   content: string | null;
   durability: string;
   compression: string;
+  keys: string;
   queue: boolean;
   unsealable: boolean;
   when_full: string;

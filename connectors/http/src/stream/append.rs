@@ -192,13 +192,13 @@ impl Append {
                 Err(Refusal::invalid("the body is empty"))
             };
         }
+        state.accept_keyless()?;
         let own = &state.config.media_type;
-        let advice = || format!("this channel needs the header `Content-Type: {}`", own.0);
         let records = match self.media_type.as_ref().map_err(Refusal::clone)? {
-            None => return Err(Refusal::invalid(advice())),
+            None => return Err(Refusal::invalid(own.advice())),
             Some(given) if given == own => payload.records(own)?,
             Some(given) if given.is_json_lines() && own.is_json() => payload.json_lines()?,
-            Some(_) => return Err(Refusal::conflict(advice())),
+            Some(_) => return Err(Refusal::conflict(own.advice())),
         };
         if records.is_empty() { Err(Refusal::invalid("the body has no records")) } else { Ok(records) }
     }

@@ -2,10 +2,12 @@
 //!
 //! Native programs can seal, delete and create the channel at any time. So the state belongs to a log's id, and requests check that id.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use hyper::StatusCode;
+use netchan::keys::LookupBuilder;
 use netchan::{
     ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Note, Offset, Position,
     ProducerId, Receiver, ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
@@ -15,9 +17,10 @@ use tokio::time::Instant;
 
 use super::disk::Disk;
 use super::headers::MediaType;
+use super::key::Lookups;
 use super::notes::{self, Config, Expiry};
 use super::writer::{Producer, Writer, Writers};
-use crate::response::JSON;
+use crate::response::{JSON, Refusal};
 
 /// How long a request waits for a program that is taking over the data directory.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -36,6 +39,8 @@ pub(super) struct Channel {
     /// Appends share it. Loading the state, and writes that depend on all earlier ones, have it alone.
     pub(super) turn: RwLock<()>,
     state: Mutex<Option<Arc<State>>>,
+    /// The number of partitions that the last request for a key has found under this name, or 0.
+    pub(super) partitions: AtomicU16,
     used: Mutex<Instant>,
     kept_writers: Arc<Semaphore>,
     pub(super) disk: Arc<Disk>,
@@ -50,13 +55,27 @@ pub(super) struct State {
     pub(super) is_blank: bool,
     pub(super) has_content: bool,
     pub(super) is_unsealable: bool,
+    /// It keeps only the newest record of each key.
+    is_latest: bool,
+    /// The number of partitions of which it is one, or 0.
+    pub(super) partitions: u16,
     pub(super) writers: Writers,
+    pub(super) lookups: Lookups,
     /// A sender that appends to the log directly. All its records have this epoch.
     pub(super) sender: Mutex<Option<(Sender, Epoch)>>,
     /// Where a response was last broken off, and its filter. A retry ends there, so that the read after it gets the reason.
     pub(super) obstacle: Mutex<Option<(Offset, Option<String>)>>,
     /// The next request must load it again.
     pub(super) is_stale: AtomicBool,
+}
+
+impl State {
+    /// Refuses records without a key before the log does, which would end a sender that has a connection.
+    pub(super) fn accept_keyless(&self) -> Result<(), Refusal> {
+        let message =
+            "the channel keeps the latest record of each key, so PUT each value to /v1/key/NAME?key=KEY";
+        if self.is_latest { Err(Refusal::new(StatusCode::CONFLICT, "needs_key", message)) } else { Ok(()) }
+    }
 }
 
 /// A channel as it is now.
@@ -85,6 +104,7 @@ impl Channel {
             target,
             turn: RwLock::default(),
             state: Mutex::default(),
+            partitions: AtomicU16::new(0),
             used,
             kept_writers,
             disk,
@@ -97,6 +117,10 @@ impl Channel {
 
     pub(super) fn receiver(&self, start: Start) -> ReceiverBuilder {
         self.node.receiver(&self.target).from(start).wait(false).give_up_after(PATIENCE)
+    }
+
+    pub(super) fn lookup(&self) -> LookupBuilder {
+        self.node.lookup(&self.target).give_up_after(PATIENCE)
     }
 
     /// The position at an offset, with the epoch that a reader would have there.
@@ -168,6 +192,15 @@ impl Channel {
         Ok((info.id == state.log).then_some(Found { state, info }))
     }
 
+    /// Fails unless the state is still that of the channel's log. A sender that was opened before then belongs to that log too.
+    pub(super) async fn confirm(&self, state: &State) -> Result<(), Error> {
+        let is_open = self.node.gateway().is_some_and(|gateway| gateway.end(&self.name, state.log).is_some());
+        if is_open || self.ask_end().await?.id == state.log {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::OtherLog, "the channel has just been created again; try again"))
+    }
+
     async fn ask_end(&self) -> Result<LogEnd, Error> {
         let LogInfo { id, next, sealed, .. } = self.node.info(&self.target).await?;
         Ok(LogEnd { id, next, sealed })
@@ -209,13 +242,17 @@ impl Channel {
         let is_blank = stored.is_none() && info.next == Offset::ZERO && !info.sealed;
         let config = stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false });
         self.apply_expiry(config.expiry, &described.settings).await?;
+        let options = described.settings.apply_to(&LogOptions::default());
         Ok(State {
             log: info.id,
             config,
             is_blank,
             has_content: described.content.is_some(),
-            is_unsealable: described.settings.apply_to(&LogOptions::default()).unsealable,
+            is_unsealable: options.unsealable,
+            is_latest: options.retention.is_latest(),
+            partitions: options.partitions.map_or(0, |count| count.get()),
             writers,
+            lookups: Lookups::new(Arc::clone(&self.kept_writers)),
             sender: Mutex::default(),
             obstacle: Mutex::default(),
             is_stale: AtomicBool::new(is_blank),
@@ -258,10 +295,11 @@ impl Channel {
         Ok(())
     }
 
-    /// Closes idle senders. Returns true if the rest should stay in memory.
+    /// Closes idle senders and lookups. Returns true if the rest should stay in memory.
     pub(super) fn tidy(&self) -> bool {
         let Some(state) = lock(&self.state).clone() else { return false };
         state.writers.close_idle();
+        state.lookups.close_idle();
         let is_idle = lock(&self.used).elapsed() >= CACHED_FOR;
         lock(&state.sender).take_if(|(sender, _)| is_idle || sender.is_closed());
         !is_idle

@@ -87,15 +87,14 @@ impl Chunk {
         match &mut self.form {
             Form::Joined => self.bytes.extend_from_slice(record.payload),
             Form::Array => {
-                let value = without_byte_order_mark(record.payload);
+                let value = without_byte_order_mark(json_payload(record));
                 validate_json(value)?;
                 self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
                 self.bytes.extend_from_slice(value);
             }
             Form::JsonLines => {
                 self.bytes.extend(
-                    record
-                        .payload
+                    json_payload(record)
                         .iter()
                         .map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }),
                 );
@@ -139,8 +138,15 @@ impl Chunk {
     }
 }
 
+/// A deletion has no payload, and would otherwise stop every reader of its JSON channel.
+#[inline]
+fn json_payload<'a>(record: &BorrowedRecord<'a>) -> &'a [u8] {
+    let is_deletion = record.payload.is_empty() && record.key().is_some() && record.headers().is_deletion();
+    if is_deletion { b"null" } else { record.payload }
+}
+
 /// Takes half the time of parsing a `RawValue`, which would limit the rate of a backlog.
-fn validate_json(value: &[u8]) -> serde_json::Result<()> {
+pub(super) fn validate_json(value: &[u8]) -> serde_json::Result<()> {
     // `IgnoredAny` does not check the encoding of strings.
     if !value.is_ascii() {
         str::from_utf8(value).map_err(serde_json::Error::custom)?;

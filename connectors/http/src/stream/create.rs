@@ -79,6 +79,9 @@ impl Create {
         if !found.state.is_blank {
             return describe(StatusCode::OK, channel, &found, expiry).await;
         }
+        if !records.is_empty() {
+            found.state.accept_keyless()?;
+        }
         self.store(channel, &records).await?;
         let found = channel.load(&alone).await?;
         let response =

@@ -2,10 +2,12 @@
 
 use hyper::http::request::Parts;
 use netchan::{Note, Start};
+use netchan_proto::limits::MAX_LOOKUP_KEY;
 
 use super::append::Append;
 use super::create::Create;
 use super::headers::StreamOffset;
+use super::key::KeyRequest;
 use super::notes::{Config, Progress};
 use super::query::Query;
 
@@ -21,6 +23,9 @@ pub fn write(request: &Parts) {
 
 /// Parses a head as that of a GET, and returns its start and its filter.
 pub fn read(request: &Parts) -> Option<(Start, Option<String>)> {
+    if let Ok(asked) = KeyRequest::parse(request) {
+        assert!(asked.key.len() <= MAX_LOOKUP_KEY);
+    }
     let query = Query::parse(request).ok()?;
     if let Start::Resume(position) = query.start {
         let text = StreamOffset(position).to_string();

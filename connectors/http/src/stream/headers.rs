@@ -76,6 +76,11 @@ impl MediaType {
         }
     }
 
+    /// The message for a write of another type into a channel of this one.
+    pub(super) fn advice(&self) -> String {
+        format!("this channel needs the header `Content-Type: {}`", self.0)
+    }
+
     fn essence(&self) -> &str {
         self.0.split(';').next().unwrap_or_default().trim_ascii()
     }

@@ -32,7 +32,7 @@ pub(super) struct Share {
 }
 
 /// Bytes of a response, and something that is dropped with them.
-struct Tracked<T>(Bytes, T);
+pub(super) struct Tracked<T>(pub(super) Bytes, pub(super) T);
 
 impl<T> AsRef<[u8]> for Tracked<T> {
     fn as_ref(&self) -> &[u8] {

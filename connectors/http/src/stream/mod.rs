@@ -11,6 +11,7 @@
 //! | `source`, `filter`, `chunk`, `reader`, `memory` | the records of a read |
 //! | `read`, `backlog`, `events`, `text` | GET and HEAD |
 //! | `create`, `append` | PUT and POST |
+//! | `key` | the route `/v1/key/NAME`, which shares all that state |
 //! | `fuzzing` | entry points for the fuzz targets |
 
 mod append;
@@ -23,6 +24,7 @@ mod events;
 mod filter;
 pub mod fuzzing;
 mod headers;
+mod key;
 mod memory;
 mod notes;
 mod query;
@@ -53,7 +55,7 @@ use self::registry::Registry;
 use self::upload::Payload;
 pub(crate) use self::upload::{Upload, discard};
 use crate::access::Client;
-use crate::limits::{BODY_MEMORY, TIMEOUT};
+use crate::limits::{BODY_MEMORY, TIMEOUT, VALUE_MEMORY};
 use crate::response::{Refusal, Response, empty};
 
 #[derive(Debug)]
@@ -61,6 +63,7 @@ pub(crate) struct Streams {
     registry: Arc<Registry>,
     reads: Reads,
     body_memory: Arc<Semaphore>,
+    value_memory: Arc<Semaphore>,
 }
 
 impl Streams {
@@ -69,6 +72,7 @@ impl Streams {
             registry: Registry::start(node),
             reads: Reads::new(long_poll, live_reads),
             body_memory: Arc::new(Semaphore::new(BODY_MEMORY)),
+            value_memory: Arc::new(Semaphore::new(VALUE_MEMORY)),
         }
     }
 

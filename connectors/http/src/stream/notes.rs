@@ -28,6 +28,11 @@ pub(super) fn plain() -> ProducerId {
     reserved("plain", "")
 }
 
+/// The same for writes of keys.
+pub(super) fn keys() -> ProducerId {
+    reserved("keys", "")
+}
+
 /// The producer that stands for a `Producer-Id`.
 pub(super) fn producer(id: &str) -> ProducerId {
     reserved("producer/", id)

@@ -8,7 +8,7 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::StatusCode;
 use hyper::body::Body;
-use hyper::header::{CONTENT_ENCODING, EXPECT, RETRY_AFTER};
+use hyper::header::{CONTENT_ENCODING, EXPECT};
 use hyper::http::request::Parts;
 use netchan_proto::limits::MAX_BATCH_RECORDS;
 use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::headers::MediaType;
 use crate::limits::{MAX_BODY, MAX_DISCARDED, MIN_UPLOAD, TIMEOUT};
-use crate::response::{Refusal, WithHeaders};
+use crate::response::Refusal;
 
 /// The memory that a waiting write takes besides its body.
 const OVERHEAD: usize = 16 << 10;
@@ -70,12 +70,9 @@ impl Payload {
             ));
         }
         let reserve = |bytes: usize| {
-            Arc::clone(memory).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).map_err(
-                |_| {
-                    let message = "too many writes are waiting, and nothing was stored; try again";
-                    Refusal::new(StatusCode::TOO_MANY_REQUESTS, "busy", message).with(RETRY_AFTER, 1)
-                },
-            )
+            Arc::clone(memory)
+                .try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX))
+                .map_err(|_| Refusal::busy("too many writes are waiting, and nothing was stored; try again"))
         };
         let check_size = |bytes: u64| match bytes > MAX_BODY as u64 {
             true => Err(Refusal::too_large(format!("a body has at most {MAX_BODY} bytes"))),
@@ -106,6 +103,16 @@ impl Payload {
 
     pub(super) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
+    }
+
+    /// The body as the value of a key. Unlike in [`records`](Self::records), an array is one value.
+    pub(super) fn value(&self, media_type: &MediaType) -> Result<&[u8], Refusal> {
+        if !media_type.is_json() {
+            return Ok(&self.bytes);
+        }
+        let value = serde_json::from_slice::<&RawValue>(without_byte_order_mark(&self.bytes));
+        let invalid = |error| Refusal::invalid(format!("the body must be one JSON value, in UTF-8: {error}"));
+        Ok(value.map_err(invalid)?.get().as_bytes())
     }
 
     /// A record for each line that is not blank. Each must be a JSON value.

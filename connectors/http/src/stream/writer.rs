@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::disk::Disk;
 use super::notes::Progress;
 
-/// Senders of all channels that stay open between requests. Each is a connection to the node.
+/// Senders and lookups of all channels that stay open between requests. Each is a connection to the node.
 pub(super) const MAX_KEPT: usize = 64;
-/// How long a producer stays open.
-const KEPT_FOR: Duration = Duration::from_secs(2);
+/// How long a producer or a lookup stays open.
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) enum Producer {
@@ -128,11 +128,24 @@ impl Writer {
     ) -> Result<Option<Offset>, Error> {
         let next =
             self.producer.append(records, if_next, progress.map(Progress::encode).transpose()?).await?;
-        let permit = matches!(self.producer, Producer::Sender(_)).then(|| self.room.try_acquire_owned());
-        if let Ok(_permit) = permit.transpose() {
-            let last = progress.cloned().or(self.last);
-            *self.slot = Some(Kept { producer: self.producer, last, since: Instant::now(), _permit });
-        }
+        self.last = progress.cloned().or(self.last);
+        self.keep();
         Ok(next)
+    }
+
+    pub(super) fn sender(&self) -> Option<&Sender> {
+        match &self.producer {
+            Producer::Sender(sender) => Some(sender),
+            Producer::Log(..) => None,
+        }
+    }
+
+    /// Leaves the producer open for the next request, if there is room. It must have no append under way.
+    pub(super) fn keep(self) {
+        let Writer { mut slot, room, producer, last } = self;
+        let permit = matches!(producer, Producer::Sender(_)).then(|| room.try_acquire_owned());
+        if let Ok(_permit) = permit.transpose() {
+            *slot = Some(Kept { producer, last, since: Instant::now(), _permit });
+        }
     }
 }

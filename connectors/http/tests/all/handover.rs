@@ -14,7 +14,7 @@ use crate::fixture::{Site, TIMEOUT};
 const OWNED: &str = "NETCHAN_TEST_OWNED_DIR";
 
 /// Runs the test below in a process that only holds the directory, until its input ends.
-fn start_owner(dir: &Path) -> Child {
+pub(crate) fn start_owner(dir: &Path) -> Child {
     let mut owner = Command::new(std::env::current_exe().unwrap())
         .args(["--nocapture", "handover::"])
         .env(OWNED, dir)

@@ -222,13 +222,15 @@ async fn readers_and_unused_connections_leave_room_for_writes_and_monitoring() {
     let readers = join_all((0..100).map(|_| listen(BYTES))).await;
     assert_eq!(readers.iter().flatten().filter(|reply| reply.status() == 200).count(), 14);
     listen(BYTES).await.unwrap().is(503).has("connection", "close");
+    call("GET /v1/key/a?key=k", BYTES, "").await.unwrap().is(503);
     assert!(listen("accept: text/event-stream").await.is_none());
     let _unused = join_all((0..3).map(|_| TcpStream::connect(server.local_addr()))).await;
     call("POST a", BYTES, "x").await.unwrap().is(204);
+    call("PUT /v1/key/a?key=k", BYTES, "x").await.unwrap().is(204);
     call("GET /healthz", BYTES, "").await.unwrap().is(200);
     let metrics = call("GET /metrics", BYTES, "").await.unwrap().text().await;
     let posts = r#"requests_total{method="POST",code="204"} 1"#;
-    for series in ["live_reads 14", "connections_limit 16", "connections_refused_total 88", posts] {
+    for series in ["live_reads 14", "connections_limit 16", "connections_refused_total 89", posts] {
         assert!(metrics.contains(&format!("\nnetchan_http_{series}\n")), "{series} in {metrics}");
     }
 }

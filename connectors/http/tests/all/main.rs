@@ -9,6 +9,7 @@ mod fixture;
 mod gaps;
 #[cfg(unix)]
 mod handover;
+mod keys;
 mod limits;
 mod live;
 mod notes;

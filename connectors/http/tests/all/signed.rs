@@ -10,7 +10,7 @@ const OLD: [u8; 32] = [1; 32];
 const NEW: [u8; 32] = [2; 32];
 
 /// `changes` replaces claims of a token that may read `a` for an hour.
-fn sign(key: &[u8], changes: Value) -> String {
+pub(crate) fn sign(key: &[u8], changes: Value) -> String {
     let mut claims = json!({"exp": get_current_timestamp() + 3600, "netchan": {"read": ["a"]}});
     claims.as_object_mut().unwrap().extend(serde_json::from_value::<serde_json::Map<_, _>>(changes).unwrap());
     jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(key).unwrap()).unwrap()
