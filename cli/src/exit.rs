@@ -18,6 +18,10 @@ pub(crate) enum Exit {
     Truncated = 4,
     /// A command of `recv --exec` failed, or a job of `call`.
     Command = 5,
+    /// The key of `get` has no value.
+    NoValue = 6,
+    /// The condition of `send --if-keys-unchanged` has failed, and nothing was sent.
+    Conflict = 7,
     /// Stopped cleanly by Ctrl-C.
     Interrupted = 130,
     /// Stopped cleanly by SIGTERM.

@@ -72,7 +72,7 @@ fn main() -> ExitCode {
     }
     status::color(cli.color);
     settings::node::install(&cli.command);
-    settings::defaults::install(&settled.config.by_pattern);
+    settings::defaults::install(&cli.command, &settled.config.by_pattern);
     settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
         status::fail(format_args!("{trouble:#}"));
@@ -131,6 +131,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         match command {
             Command::Send(args) => commands::send::run(*args, status).await,
             Command::Recv(args) => commands::recv::run(*args, status).await,
+            Command::Get(args) => commands::get::run(args, status).await,
             Command::Copy(args) => commands::copy::run(args, status).await,
             Command::Bridge(args) => Box::pin(commands::bridge::run(args, status)).await,
             Command::Load(args) => commands::load::run(args, status).await,

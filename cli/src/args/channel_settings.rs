@@ -13,6 +13,7 @@ Examples:
   netchan create audit --keep-age 90d
   netchan create chat/7 --expire-idle 30d --expire-at 2099-01-01
   netchan create clicks --partitions 8
+  netchan create prices --keys latest
   netchan create mails --queue --ceiling 10G
   netchan create build7:4747/metrics --durability os --keep-age 7d --hold-cursors 20G
   netchan create payments --durability sync --unsealable";
@@ -44,13 +45,14 @@ const SET_HELP: &str = "\
 Examples:
   netchan set app --keep-age 30d --keep-size 50G --keep-records 1000000
   netchan set app --keep-age none
+  netchan set orders --keys indexed                # for netchan get
   netchan set app --expire-idle 90d --expire-at none
   netchan set app --ceiling 60G --when-full block
   netchan set app --keep-free 1M --least-size 10M --least-records 1000
   netchan set build7:4747/app --keep-age 7d --hold-cursors 20G
   netchan set 'logs/*' --keep-age 7d               # each channel one level below logs";
 
-/// Change a channel's retention and size limits
+/// Change a channel's retention, size limits and index
 ///
 /// Limits that are not given stay as they are; `none` removes one. The oldest records are deleted first, and a receiver that still
 /// wanted them reports a gap. Disk space is freed in segments, so a channel can take up to twice its limits, plus a few MiB.

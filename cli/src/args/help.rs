@@ -20,7 +20,7 @@ pub(super) const MAX_WIDTH: usize = 110;
 const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Send and receive",
-        &["send", "recv", "work", "call", "copy", "bridge", "load", "serve", "token", "demo"],
+        &["send", "recv", "get", "work", "call", "copy", "bridge", "load", "serve", "token", "demo"],
     ),
     ("Manage channels", &["ls", "info", "create", "set", "seal", "truncate", "rm", "cursor", "retire"]),
     ("Monitor and repair", &["top", "members", "find", "doctor", "verify", "repair", "restore", "bench"]),

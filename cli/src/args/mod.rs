@@ -13,6 +13,7 @@ mod cursor;
 mod demo;
 mod doctor;
 pub(crate) mod filter;
+mod get;
 mod grant;
 pub(crate) mod help;
 mod http;
@@ -49,6 +50,7 @@ pub(crate) use self::copy::Copy;
 pub(crate) use self::cursor::{Cursor, CursorLs, CursorShow, Of as CursorOf, What as CursorWhat};
 pub(crate) use self::demo::Demo;
 pub(crate) use self::doctor::Doctor;
+pub(crate) use self::get::Get;
 pub(crate) use self::grant::{Grant, grant_parts};
 pub(crate) use self::http::Http;
 pub(crate) use self::load::Load;
@@ -56,7 +58,7 @@ pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
 #[cfg(feature = "bench")]
 pub(crate) use self::options::Durability;
-pub(crate) use self::options::{Cluster, Home, IdleExpiry, Keeping, Limits, Listen, WhenFull};
+pub(crate) use self::options::{Cluster, Home, IdleExpiry, Keeping, Keys, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::range::check_range;
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
@@ -98,6 +100,8 @@ Exit codes:
   4  recv, copy, bridge, load: done, but the node no longer has records that you received earlier,
      for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed
+  6  get: the key has no value
+  7  send --if-keys-unchanged: a key has changed, and nothing was sent
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0
   If several apply, the largest is returned.
 
@@ -147,6 +151,7 @@ pub(crate) enum Color {
 pub(crate) enum Command {
     Send(Box<Send>),
     Recv(Box<Recv>),
+    Get(Get),
     Copy(Copy),
     Bridge(Bridge),
     Load(Load),
@@ -216,6 +221,7 @@ impl Command {
         match self {
             Command::Send(args) => args.via.is_some(),
             Command::Recv(args) => args.via.is_some(),
+            Command::Get(args) => args.via.is_some(),
             _ => false,
         }
     }
@@ -225,6 +231,7 @@ impl Command {
         Some(match self {
             Command::Send(args) => &mut args.target,
             Command::Recv(args) => &mut args.target,
+            Command::Get(args) => &mut args.target,
             // One of them can be a place.
             Command::Copy(args) => {
                 if args.to.starts_with('@') {
@@ -309,6 +316,10 @@ mod tests {
             "netchan work x --timeout 0s -- wc",
             "netchan call x --whole -0",
             "netchan send x --rate 0",
+            "netchan send x file --delete-key a",
+            "netchan send x --if-keys-unchanged 7",
+            "netchan get x",
+            "netchan set x --keys all",
             "netchan -q -v ls",
         ] {
             assert!(parse(line).is_err(), "{line}");
@@ -325,6 +336,7 @@ mod tests {
             Some("from") => "earliest",
             Some("grant") => "read=a",
             Some("header") => "a=b",
+            Some("if-keys-unchanged") => "07070707070707070707070707070707:0:0",
             Some("advertise" | "http" | "join" | "listen" | "metrics") => "a:1",
             Some(
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",

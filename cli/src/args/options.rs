@@ -185,6 +185,9 @@ pub(crate) struct Limits {
     /// Treatment of new records at the ceiling, or on a volume that is nearly full [default: fail, unless the node has another]
     #[arg(long, value_enum, value_name = "ACTION", env = "NETCHAN_WHEN_FULL")]
     pub(crate) when_full: Option<WhenFull>,
+    /// Treatment of the keys of records. See docs/storage.md
+    #[arg(long, value_enum, value_name = "MODE", env = "NETCHAN_KEYS")]
+    pub(crate) keys: Option<Keys>,
 }
 
 impl Limits {
@@ -229,6 +232,9 @@ impl Limits {
         }
         if self.queue {
             all = all.hold_cursors(netchan::Retention::QUEUE);
+        }
+        if let Some(keys) = self.keys {
+            all = all.keys(keys.into());
         }
         match self.when_full {
             Some(when_full) => all.when_full(when_full.into()),
@@ -288,6 +294,27 @@ impl From<WhenFull> for netchan::WhenFull {
             WhenFull::Fail => netchan::WhenFull::Fail,
             WhenFull::Block => netchan::WhenFull::Block,
             WhenFull::TrimOldest => netchan::WhenFull::TrimOldest,
+        }
+    }
+}
+
+/// What a channel does with the keys of its records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Keys {
+    /// Only store them
+    None,
+    /// Keep an index, for `netchan get` and `send --if-keys-unchanged`
+    Indexed,
+    /// Keep the index, and only the newest record of each key; for create and send
+    Latest,
+}
+
+impl From<Keys> for netchan::Keys {
+    fn from(keys: Keys) -> netchan::Keys {
+        match keys {
+            Keys::None => netchan::Keys::None,
+            Keys::Indexed => netchan::Keys::Indexed,
+            Keys::Latest => netchan::Keys::Latest,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::options::{CONNECTION, Cluster, Delimiter, FIND_THROUGH, Home, ending,
 use super::units::duration_or_zero;
 
 /// Headings of the options that concern the output, the position of the next run, and several channels at a time.
-const OUTPUT: &str = "Output";
+pub(super) const OUTPUT: &str = "Output";
 const POSITION: &str = "Continue where the last run ended";
 const SEVERAL: &str = "Patterns, partitions and nodes";
 

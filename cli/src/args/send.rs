@@ -1,9 +1,11 @@
 //! The command line of `netchan send`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgGroup, Args};
+use netchan::Position;
 use netchan_formats::FieldPath;
 use netchan_formats::time::EventTime;
 use regex::bytes::Regex;
@@ -18,6 +20,38 @@ use super::units::duration_or_zero;
 const RECORDS: &str = "Records";
 /// Heading of options for the node that `send` runs if there is none.
 const NODE: &str = "The node that this command runs if this machine has none yet";
+
+/// Options that need records to be sent one by one, or that concern what follows them.
+const NOT_ATOMIC: [&str; 14] = [
+    "follow",
+    "resume",
+    "complete",
+    "from_start",
+    "source",
+    "seal",
+    "serve",
+    "acks",
+    "rate",
+    "csv",
+    "columns",
+    "skip_invalid",
+    "mark_invalid",
+    "file_header",
+];
+/// The input, and the options that read it.
+const READING: [&str; 11] = [
+    "files",
+    "null",
+    "delimiter",
+    "whole",
+    "multiline",
+    "json",
+    "key",
+    "key_delimiter",
+    "key_field",
+    "event_time",
+    "allow_bad_time",
+];
 
 const SEND_HELP: &str = "\
 Examples:
@@ -34,6 +68,8 @@ Examples:
   netchan send orders orders.csv --delimiter '\\r\\n' --key shop1 --header source=import
   find . -print0 | netchan send -0 files
   netchan send files app.log --whole --content-type text/plain
+  netchan send accounts --delete-key ann
+  echo 9 | netchan send accounts -k ann --if-keys-unchanged $(jq -r .position ann.json)
   echo remind | netchan send jobs --delay 1s
   echo '{\"t\":1767690000000}' | netchan send app --event-time 't{ms}' --allow-bad-time
   netchan send orders orders.jsonl --json --skip-invalid=bad.jsonl
@@ -155,6 +191,16 @@ pub(crate) struct Send {
     /// The payload stays whole. See docs/sending.md.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,
+    /// Delete this key, and read no input; can be repeated
+    ///
+    /// It sends a record with the header netchan-deleted. The channel must exist.
+    #[arg(long, help_heading = RECORDS, value_name = "KEY", allow_hyphen_values = true, conflicts_with_all = NOT_ATOMIC, conflicts_with_all = READING, hide_short_help = true)]
+    pub(crate) delete_key: Vec<OsString>,
+    /// Send all records or none: only if their keys are unchanged since POSITION; can be repeated
+    ///
+    /// `netchan get --json` prints a position. After a change, the exit code is 7. See docs/sending.md.
+    #[arg(long, help_heading = RECORDS, value_name = "POSITION", conflicts_with_all = NOT_ATOMIC, hide_short_help = true)]
+    pub(crate) if_keys_unchanged: Vec<Position>,
     /// Header for all records; can be repeated
     #[arg(short = 'H', long = "header", help_heading = RECORDS, value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,
@@ -240,6 +286,11 @@ impl Send {
     /// Returns true if a name without an address may be that of another machine's channel.
     pub(crate) fn is_indirect(&self) -> bool {
         self.via.is_some() || self.in_cluster
+    }
+
+    /// Returns true if all records go into an existing channel as one atomic append.
+    pub(crate) fn is_atomic(&self) -> bool {
+        !self.delete_key.is_empty() || !self.if_keys_unchanged.is_empty()
     }
 
     /// Returns true if the channel may be another machine's.

@@ -49,7 +49,7 @@ pub(crate) async fn set(args: args::Set, status: Status) -> Result<Exit> {
     if changes.is_empty() {
         bail!(
             "nothing to change: give at least one of --keep-age, --keep-size, --keep-records, --keep-free, --least-size, \
-             --least-records, --hold-cursors, --queue, --ceiling, --when-full, --expire-idle and --expire-at"
+             --least-records, --hold-cursors, --queue, --ceiling, --when-full, --keys, --expire-idle and --expire-at"
         );
     }
     let (node, selection) = select(&args.home, &args.target).await?;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use netchan::{
-    BucketStatus, Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, MemberInfo, Names, Node,
-    Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
+    BucketStatus, Content, DEFAULT_PORT, Description, Error, Keys, LogInfo, LogOptions, MemberInfo, Names,
+    Node, Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -207,6 +207,8 @@ async fn described(
     rows.extend(stored.content.map(|content| ("content", content.to_string())));
     rows.extend(stored.digest.map(|digest| ("digest", digest.to_string())));
     rows.push(("keeps", retention::describe(&options.retention)));
+    let keys = retention::keys(&stored.settings);
+    rows.extend((keys != Keys::None).then(|| ("keys", keys.to_string())));
     rows.extend(retention::expiry(&stored.settings).map(|expiry| ("expires", expiry)));
     if options.unsealable {
         rows.push(("seal", "it can never be sealed".to_owned()));
@@ -229,6 +231,7 @@ fn json_with_settings(info: &LogInfo, stored: &Description) -> Value {
     value["unsealable"] = json!(options.unsealable);
     value["content"] = json!(stored.content.as_ref().map(Content::as_str));
     value["retention"] = retention::json(&options.retention);
+    value["keys"] = json!(retention::keys(&stored.settings).to_string());
     value["expire_idle_ns"] = json!(stored.settings.expires_idle().map(|time| time.as_nanos()));
     value["expire_at"] = json!(stored.settings.expires_at().map(time::rfc3339));
     value
@@ -254,8 +257,7 @@ async fn described_partitions(
     }
     let (records, size) = total(&infos);
     let mut lines = vec![format!("{} has {count} partitions: {records}, {size}", target.name)];
-    let keeps: Vec<_> =
-        stored.iter().map(|stored| retention::describe(&retention::retention(&stored.settings))).collect();
+    let keeps: Vec<_> = stored.iter().map(|stored| retention::summary(&stored.settings)).collect();
     let keeps = match keeps.first() {
         Some(all) if keeps.iter().all(|keeps| keeps == all) => vec![format!("each keeps {all}")],
         _ => infos.iter().zip(&keeps).map(|(info, keeps)| format!("{} keeps {keeps}", info.name)).collect(),

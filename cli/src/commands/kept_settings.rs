@@ -1,11 +1,11 @@
 //! Settings on the command line for a new channel, and how those of an existing one differ from them.
 
 use anyhow::Result;
-use netchan::{Description, ErrorKind, LogOptions, Node, Partitions, Settings, Target};
+use netchan::{Description, ErrorKind, Keys, LogOptions, Node, Partitions, Settings, Target};
 use netchan_proto::settings::Setting;
 
 use crate::args::Keeping;
-use crate::commands::retention::summary;
+use crate::commands::retention::{keys, summary};
 use crate::terminal::status::Status;
 
 /// The settings of a channel that the command creates.
@@ -80,6 +80,8 @@ pub(crate) fn differing(
     counts: impl Fn(&str) -> bool,
 ) -> Option<String> {
     let wanted = keeping.settings();
+    let is_latest = keys(&actual.settings) == Keys::Latest;
+    let plain = Settings::from(&LogOptions::default());
     let differing = OPTIONS.iter().filter(|(option, setting)| {
         counts(option)
             && *option != if keeping.limits.queue { "--hold-cursors" } else { "--queue" }
@@ -88,12 +90,27 @@ pub(crate) fn differing(
                 value if setting.is_expiry() => {
                     value.is_some() && wanted.expires_idle() != actual.settings.expires_idle()
                 }
+                _ if *setting == Setting::KEYS => match (wanted.key_mode(), keys(&actual.settings)) {
+                    (Some(wanted), actual) => wanted != actual,
+                    (None, keys) => keys != Keys::None && !is_default(actual, *setting),
+                },
+                // Its stored minimum only stands for the mode.
+                value if is_latest && *setting == Setting::KEEP_RECORDS => {
+                    value.is_some() && value != plain.get(*setting)
+                }
                 Some(value) => actual.settings.get(*setting) != Some(value),
+                // It has not got the defaults of its node.
+                None if is_latest => actual.settings.get(*setting) != plain.get(*setting),
                 None => !is_default(actual, *setting),
             }
     });
-    let (changeable, fixed): (Vec<_>, Vec<_>) = differing.partition(|(_, setting)| setting.may_change());
-    let listed = |options: &[&(&str, Setting)]| {
+    let (unfit, differing): (Vec<_>, Vec<_>) =
+        differing.partition(|(option, _)| is_latest && NOT_WITH_LATEST.contains(option));
+    let are_keys_fixed = is_latest || wanted.key_mode() == Some(Keys::Latest);
+    let (changeable, fixed): (Vec<_>, Vec<_>) = differing
+        .into_iter()
+        .partition(|(_, setting)| setting.may_change() && !(are_keys_fixed && *setting == Setting::KEYS));
+    let listed = |options: &[(&str, Setting)]| {
         options.iter().map(|(option, _)| *option).collect::<Vec<_>>().join(", ")
     };
     let mut text = Vec::new();
@@ -106,6 +123,9 @@ pub(crate) fn differing(
     }
     if !fixed.is_empty() {
         text.push(format!("{}, which can only be given when a channel is created", listed(&fixed)));
+    }
+    if !unfit.is_empty() {
+        text.push(format!("{}, which its --keys latest rules out", listed(&unfit)));
     }
     (!text.is_empty()).then(|| {
         format!("{target} exists with other settings; not applied: {}", text.join(". Also not applied: "))
@@ -120,8 +140,20 @@ fn is_default(actual: &Description, setting: Setting) -> bool {
     })
 }
 
+/// The options that `netchan set` refuses for a channel with `--keys latest`.
+const NOT_WITH_LATEST: [&str; 8] = [
+    "--keep-age",
+    "--keep-size",
+    "--keep-records",
+    "--keep-free",
+    "--least-size",
+    "--least-records",
+    "--queue",
+    "--ceiling",
+];
+
 /// The options, and the settings that they are for.
-const OPTIONS: [(&str, Setting); 13] = [
+const OPTIONS: [(&str, Setting); 14] = [
     ("--durability", Setting::DURABILITY),
     ("--unsealable", Setting::UNSEALABLE),
     ("--keep-age", Setting::MAX_AGE),
@@ -134,5 +166,6 @@ const OPTIONS: [(&str, Setting); 13] = [
     ("--queue", Setting::HOLD_CURSORS),
     ("--ceiling", Setting::CEILING),
     ("--when-full", Setting::WHEN_FULL),
+    ("--keys", Setting::KEYS),
     ("--expire-idle", Setting::EXPIRE_IDLE),
 ];

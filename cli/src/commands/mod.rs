@@ -12,6 +12,7 @@ pub(crate) mod cursor;
 mod data_dir;
 pub(crate) mod demo;
 pub(crate) mod doctor;
+pub(crate) mod get;
 mod groups;
 mod kept_settings;
 pub(crate) mod load;

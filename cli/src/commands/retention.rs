@@ -1,6 +1,6 @@
 //! A channel's retention, in words and as JSON.
 
-use netchan::{LogOptions, Retention, Settings, WhenFull};
+use netchan::{Keys, LogOptions, Retention, Settings, WhenFull};
 use netchan_formats::time::rfc3339;
 use serde_json::{Value, json};
 
@@ -8,6 +8,16 @@ use crate::terminal::units::{age, bytes, counted};
 
 pub(crate) fn retention(settings: &Settings) -> Retention {
     settings.apply_to(&LogOptions::default()).retention
+}
+
+/// What the channel does with its keys. An older node reports `latest` only as the minimum that stands for it.
+pub(crate) fn keys(settings: &Settings) -> Keys {
+    if retention(settings).is_latest() { Keys::Latest } else { settings.key_mode().unwrap_or_default() }
+}
+
+/// The minimum of records, unless that only stands for [`Keys::Latest`].
+fn least_records(retention: &Retention) -> Option<u64> {
+    retention.keep_records.filter(|_| !retention.is_latest())
 }
 
 /// Describes a channel's limits, the records that are never trimmed, and its behaviour without space.
@@ -18,7 +28,7 @@ pub(crate) fn describe(retention: &Retention) -> String {
         max_records,
         min_free,
         keep_bytes,
-        keep_records,
+        keep_records: _,
         ceiling,
         hold_cursors,
         when_full,
@@ -34,12 +44,13 @@ pub(crate) fn describe(retention: &Retention) -> String {
     let above_ceiling =
         |size| if ceiling.is_some_and(|ceiling| size > ceiling) { " (the ceiling comes first)" } else { "" };
     let parts = [
+        retention.is_latest().then(|| "the newest record of each key".to_owned()),
         max_age.map(|max| format!("about {}", age(max))),
         max_bytes.map(|size| format!("about {}{}", bytes(size), above_ceiling(size))),
         max_records.map(|count| format!("about {}", counted(count, "record"))),
         min_free.map(|size| format!("leaves {} free", bytes(size))),
         keep_bytes.map(|size| format!("at least {}", bytes(size))),
-        keep_records.map(|count| format!("at least {}", counted(count, "record"))),
+        least_records(retention).map(|count| format!("at least {}", counted(count, "record"))),
         ceiling.map(|size| format!("never more than {}", bytes(size))),
         hold_cursors.map(|size| match retention.is_queue() {
             true => "all unfinished jobs (a queue)".to_owned(),
@@ -58,9 +69,10 @@ pub(crate) fn expiry(settings: &Settings) -> Option<String> {
     idle.into_iter().chain(date).reduce(|idle, date| format!("{idle}, or {date}"))
 }
 
-/// Describes what a channel keeps, and its expiry.
+/// Describes what a channel keeps, its index, and its expiry.
 pub(crate) fn summary(settings: &Settings) -> String {
-    let keeps = describe(&retention(settings));
+    let index = if keys(settings) == Keys::Indexed { ", with an index of its keys" } else { "" };
+    let keeps = describe(&retention(settings)) + index;
     match expiry(settings) {
         Some(expiry) => format!("{keeps}; it expires {expiry}"),
         None => keeps,
@@ -75,7 +87,7 @@ pub(crate) fn json(retention: &Retention) -> Value {
         "max_records": retention.max_records,
         "min_free": retention.min_free,
         "least_bytes": retention.keep_bytes,
-        "least_records": retention.keep_records,
+        "least_records": least_records(retention),
         "ceiling": retention.ceiling,
         "hold_cursors": retention.hold_cursors.filter(|_| !retention.is_queue()),
         "queue": retention.is_queue(),

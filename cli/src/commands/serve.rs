@@ -48,6 +48,10 @@ const SHUTDOWN: Duration = Duration::from_secs(2);
 const SLOW: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
+    if args.keeping.limits.keys == Some(args::Keys::Latest) {
+        fail(crate::settings::defaults::NO_LATEST);
+        return Ok(Exit::Usage);
+    }
     if args.stdio {
         return serve_stdio(&args).await;
     }

@@ -9,7 +9,10 @@ use clap::{ArgAction, Args, Command, FromArgMatches};
 use netchan::{ChannelName, NodeBuilder, Pattern, Settings};
 
 use super::{checked, key, without_variables};
-use crate::args::{IdleExpiry, Keeping};
+use crate::args::{self, IdleExpiry, Keeping};
+
+/// The error for a default that would have channels drop records which their senders expect them to keep.
+pub(crate) const NO_LATEST: &str = "`latest` cannot be a default, since a channel's senders must know of it: give --keys latest to create or send";
 
 /// Any command may hold the data directory and create channels for others, so each node of this process gets the tables.
 static TABLES: OnceLock<Vec<PatternDefaults>> = OnceLock::new();
@@ -90,8 +93,18 @@ pub(super) fn cover(tables: &[PatternDefaults], channel: &ChannelName, key: &str
 }
 
 /// Has [`apply_to`] use these tables from now on.
-pub(crate) fn install(tables: &[PatternDefaults]) {
-    TABLES.get_or_init(|| tables.to_vec());
+pub(crate) fn install(command: &args::Command, tables: &[PatternDefaults]) {
+    // The options that `serve` gives to new channels have no place for an index, so it becomes a first table for all names.
+    let keys = command
+        .limits()
+        .and_then(|limits| limits.keys)
+        .filter(|_| matches!(command, args::Command::Serve(_)));
+    let for_all = keys.zip(Pattern::new("**").ok()).map(|(keys, pattern)| PatternDefaults {
+        pattern,
+        values: BTreeMap::new(),
+        settings: Settings::default().keys(keys.into()),
+    });
+    TABLES.get_or_init(|| for_all.into_iter().chain(tables.iter().cloned()).collect());
 }
 
 /// Gives the tables to a node with a data directory.

@@ -283,10 +283,16 @@ impl Layers<'_> {
             .get_arguments()
             .filter(|arg| given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
             .collect();
+        // As with a node's own defaults, those of other channels are not to be refused as the settings of this one.
+        let is_latest = matches!(given.try_get_one("keys"), Ok(Some(args::Keys::Latest)));
+        let unfit = is_latest.then(|| args::Keeping::augment_args(clap::Command::new("keeping")));
+        let is_unfit = |arg: &Arg| {
+            unfit.iter().flat_map(clap::Command::get_arguments).any(|unfit| unfit.get_id() == arg.get_id())
+        };
         let mut values: Vec<(String, Setting)> = Vec::new();
         for layer in [Layers::of_place, Layers::of_variables, Layers::of_file] {
             let mut same: Vec<(&Arg, String)> = Vec::new();
-            for arg in command.get_arguments().filter(|arg| !strong.contains(arg)) {
+            for arg in command.get_arguments().filter(|arg| !strong.contains(arg) && !is_unfit(arg)) {
                 let Some(key) = key(arg) else { continue };
                 let Some((value, origin)) = layer(self, &key, arg)? else { continue };
                 if !matches!(origin, Origin::Place(_)) && !is_setting(arg) {
@@ -325,7 +331,7 @@ impl Layers<'_> {
             && command.get_arguments().all(|arg| arg.get_id() != "via")
         {
             bail!(
-                "@{} is reached by a command (via), which only send and recv support; {} needs a place with an address",
+                "@{} is reached by a command (via), which only send, recv and get support; {} needs a place with an address",
                 named.name,
                 command.get_name()
             );
@@ -424,6 +430,9 @@ fn off(arg: &Arg, value: &OsStr) -> bool {
 fn checked(arg: &Arg, value: OsString) -> Result<OsString, String> {
     let long = arg.get_long().unwrap_or_default();
     let text = value.to_string_lossy().to_ascii_lowercase();
+    if long == "keys" && text == "latest" {
+        return Err(defaults::NO_LATEST.into());
+    }
     let truth = match &*text {
         "1" | "true" | "yes" | "on" => Some(true),
         "0" | "false" | "no" | "off" => Some(false),
@@ -580,7 +589,7 @@ mod tests {
         assert_eq!(target("netchan info @p/x/y").as_deref(), Some("p:1/x/y"));
         let Command::Recv(recv) = settled("netchan recv @q/x", &[], file).cli.command else { panic!() };
         assert_eq!((&*recv.target, recv.via.as_deref()), ("x", Some("ssh q")));
-        assert!(refused("netchan ls @q", &[], file).contains("only send and recv"));
+        assert!(refused("netchan ls @q", &[], file).contains("only send, recv and get"));
         assert!(refused("netchan send @q/x --serve", &[], file).contains("cannot be used with @q"));
         assert!(refused("netchan ls @r", &[], file).contains("no place @r"));
     }

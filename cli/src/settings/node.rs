@@ -22,7 +22,7 @@ static ONLY_READS: AtomicBool = AtomicBool::new(false);
 /// must reach it, or it would wait for ever.
 pub(crate) fn install(command: &Command) {
     let only_reads = match command {
-        Command::Ls(_) | Command::Info(_) | Command::Members(_) | Command::Find(_) => true,
+        Command::Ls(_) | Command::Info(_) | Command::Get(_) | Command::Members(_) | Command::Find(_) => true,
         Command::Cursor(cursor) => cursor.only_reads(),
         Command::Recv(recv) => recv.no_follow && recv.cursor.is_none() && recv.wait.is_none(),
         Command::Copy(copy) => {

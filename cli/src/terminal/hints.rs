@@ -15,6 +15,10 @@ use crate::args;
 pub(crate) const SEALED: &str =
     "a seal cannot be undone: send to another channel, or delete this one with netchan rm";
 
+/// How `send` gives records their keys.
+pub(crate) const KEY_OPTIONS: &str =
+    "send takes keys from --key, --key-delimiter or --key-field, or with --json from the field key";
+
 /// An error, and a sentence about what the command had done before it.
 #[derive(Debug)]
 struct WithOutcome {
@@ -89,6 +93,10 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         }
         (ErrorKind::Unreachable, _) if error.is_about_holder() => {
             format!("{text}; stop that program, or use another --data-dir")
+        }
+        // Another node tells only by its text why it refuses a record.
+        (ErrorKind::Denied, _) if text.contains("each record needs a key") => {
+            format!("{text}; {KEY_OPTIONS}")
         }
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
         (ErrorKind::Damaged, _) if error.why() == Some(ErrorCause::DamagedObject) => {

@@ -32,8 +32,9 @@ fn each_command_works() {
     let _worker = tour.dir.spawn("work jobs -- tr 7 8");
     for (line, text) in [
         ("create orders", ""),
-        ("set orders --keep-records 4242", ""),
-        ("send orders", ""),
+        ("set orders --keep-records 4242 --keys indexed", ""),
+        ("send orders --key-field id", ""),
+        ("get orders 7", r#"{"id":7}"#),
         ("info orders --json", "4242"),
         ("recv orders --from earliest --no-follow --cursor reader", r#"{"id":7}"#),
         ("cursor ls orders", "reader"),

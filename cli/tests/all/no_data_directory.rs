@@ -14,6 +14,8 @@ fn a_command_that_only_looks_creates_no_data_directory() {
     for words in [
         "info x",
         "info x*",
+        "get x k",
+        "send x --delete-key k",
         "recv x --no-follow --from earliest",
         "recv x* --no-follow --from earliest",
         "recv x --no-follow --from earliest --partition 1",

@@ -16,15 +16,15 @@ const TOKEN: &str = "a-token-that-is-long-enough-for-any-port";
 /// So many records take 24 seconds at 20 kbit/s, which is longer than any default deadline.
 const RECORDS: usize = 60;
 /// The hub has these when a case begins.
-const CHANNELS: &str = "netchan send log lines --seal; netchan send open lines; netchan send parts --partitions 2 <<<a; netchan send one <<<a";
+const CHANNELS: &str = "netchan send log lines --seal; netchan send open lines; netchan send parts --partitions 2 <<<a; netchan send one <<<a; netchan send keyed lines --key k --keys indexed";
 
 /// A command for the hub at `$HUB`, a test of its effect, and its exit code for a closed port and a frozen node, unless it waits for ever.
-/// `hub` runs the program on the hub's own data directory.
+/// `hub` runs the program on the hub's own data directory. `--wait` is less than two of the longest round trips, and leaves a busy machine time beyond one.
 type Case = (&'static str, &'static str, Option<i32>);
 
 const CASES: &[Case] = &[
     ("send $HUB/new lines", "hub recv new --from earliest --no-follow | cmp - lines", None),
-    ("send $HUB/new lines --wait 5s", "hub recv new --from earliest --no-follow | cmp - lines", Some(1)),
+    ("send $HUB/new lines --wait 7s", "hub recv new --from earliest --no-follow | cmp - lines", Some(1)),
     ("send $HUB/new lines --resume", "hub recv new --from earliest --no-follow | cmp - lines", None),
     ("recv $HUB/log --from earliest", "cmp out lines", None),
     (
@@ -35,11 +35,16 @@ const CASES: &[Case] = &[
     ("recv $HUB/open --from earliest --no-follow --position at --cursor c", "cmp out lines", Some(1)),
     ("recv $HUB/o* --from earliest --no-follow --cursor c --format %s", "test $(wc -l <out) = 61", Some(1)),
     (
-        "recv $HUB/open --last 1 --no-follow --filter 'size > 0' --wait 5s",
+        "recv $HUB/open --last 1 --no-follow --filter 'size > 0' --wait 7s",
         "tail -1 lines | cmp - out",
         Some(1),
     ),
     ("recv $HUB/parts --partition 7 --no-follow || test $? = 1", "grep 'no partition 7' err", Some(0)),
+    ("get $HUB/keyed k --history", "cmp out lines", Some(1)),
+    ("get $HUB/keyed k --wait 7s", "tail -1 lines | cmp - out", Some(1)),
+    ("get keyed k --join $HUB", "tail -1 lines | cmp - out", Some(1)),
+    ("recv $HUB/keyed --current --each-key --no-follow", "tail -1 lines | cmp - out", Some(1)),
+    ("send $HUB/keyed --delete-key k --wait 7s", "hub get keyed k; test $? = 6", Some(1)),
     ("copy $HUB/log here", "netchan recv here --from earliest --no-follow | cmp - lines", Some(1)),
     ("copy logs/a $HUB/new", "hub recv new --from earliest --no-follow | cmp - lines", Some(1)),
     (
@@ -54,7 +59,7 @@ const CASES: &[Case] = &[
         "hub recv one.results --from earliest --no-follow | grep a",
         Some(1),
     ),
-    ("call $HUB/calls --wait 5s <<<tea", "grep tea out", Some(1)),
+    ("call $HUB/calls --wait 7s <<<tea", "grep tea out", Some(1)),
     ("ls $HUB", "grep log out", Some(1)),
     ("info $HUB/log", "grep sealed out", Some(1)),
     ("create $HUB/new", "hub info new", Some(1)),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan::{
-    ByteStream, ChannelPositions, CursorName, Error, Filter, Node, Pattern, PatternBuilder, PatternReceiver,
-    Receiver, Start, Timestamp, Tokio,
+    ByteStream, ChannelPositions, CursorName, Error, Filter, Lookup, Node, Pattern, PatternBuilder,
+    PatternReceiver, Receiver, Start, Timestamp, Tokio,
 };
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
@@ -112,6 +112,14 @@ impl Selection {
         if let Some(cursor) = &self.trailing_cursor {
             builder = builder.trailing_cursor(cursor.as_str());
         }
+        if let Some(connect) = self.connect.clone() {
+            builder = builder.connect_with(move || connect());
+        }
+        builder.open().await
+    }
+
+    pub(crate) async fn open_lookup(&self, node: &Node, give_up_after: Duration) -> Result<Lookup, Error> {
+        let mut builder = node.lookup(&self.target).give_up_after(give_up_after);
         if let Some(connect) = self.connect.clone() {
             builder = builder.connect_with(move || connect());
         }

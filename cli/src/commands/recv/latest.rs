@@ -79,6 +79,11 @@ pub(super) async fn mention(
         }
         pause = MAX_PAUSE.min(pause * 2);
     }
+    // A deletion has no value, and so shows nothing about the fields of the others.
+    latest.retain(|(_, record)| !(args.each_key && record.is_deletion()));
+    if latest.is_empty() {
+        return Fields::Unknown;
+    }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
     if args.current && !args.each_key {
         let found = timeout(ANSWER_TIME, recent_hints(&node, &args.target, &latest)).await;

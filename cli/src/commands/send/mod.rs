@@ -5,9 +5,10 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`] and [`named_fields`] report what was sent, and what not, as [`marked`] does to receivers.
 //! [`following`] starts the library's reader with the command's [`options`], and prints its [`file_events`]. [`forgotten`] and [`followed`] refuse a command that
-//! contradicts an earlier one.
+//! contradicts an earlier one. [`atomic`] sends deletions, and records on a condition.
 
 mod acks;
+mod atomic;
 mod connections;
 mod failures;
 mod file_events;
@@ -92,6 +93,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let target: Target = args.target.parse()?;
     if args.via.is_some() && target.remote.is_some() {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");
+    }
+    if args.is_atomic() {
+        return atomic::run(&args, &target, status).await;
     }
     if args.in_cluster && !args.keeping.settings().is_empty() {
         status.warn("with --in-cluster the channel keeps its settings: netchan set changes them");

@@ -34,7 +34,7 @@ pub(super) fn check(args: &args::Send, status: Status) -> Result<()> {
     }
     let is_file = is_input(channel);
     if files.is_empty() {
-        if is_file && !args.seal && is_device(&io::stdin()) {
+        if is_file && !args.seal && args.delete_key.is_empty() && is_device(&io::stdin()) {
             bail!(
                 "{shown} is a file, and no channel is named: to send it, type `{}`; to send stdin to a channel called {shown}, \
                  add -",

@@ -35,7 +35,10 @@ impl Channel<'_> {
             builder = builder.producer(producer);
         }
         if args.in_cluster {
-            builder = builder.in_cluster().create(false);
+            builder = builder.in_cluster();
+        }
+        if args.in_cluster || args.is_atomic() {
+            builder = builder.create(false);
         }
         if let Some(command) = args.via.clone() {
             builder = builder.connect_with(move || via::run(command.clone()));

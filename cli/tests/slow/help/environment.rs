@@ -263,6 +263,8 @@ fn made(seal: &str) -> TestDir {
         .success();
     let sale = br#"{"id":1,"user":{"id":7},"shop":"Berlin"}"#;
     dir.run_with_stdin(&format!("send sales {seal} --listen none"), sale).success();
+    dir.run_with_stdin("send accounts --keys indexed --key ann --listen none", b"10\n").success();
+    fs::write(dir.path("ann.json"), dir.run("get accounts ann --json").success().stdout).unwrap();
     dir.run("cursor set app worker --from 10").success();
     let json = dir.run("recv orders --from earliest --no-follow --json").success();
     fs::write(dir.path("orders.jsonl"), json.stdout).unwrap();

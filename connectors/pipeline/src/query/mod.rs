@@ -37,7 +37,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Event, LogId, Node, Offset, Position, Record, Start, Timestamp,
+    ChannelName, ChannelPositions, ErrorKind, Event, Filter, LogId, Node, Offset, Position, Record, Start,
+    Timestamp,
 };
 
 use self::by_event::ByEvent;
@@ -54,6 +55,8 @@ const FIRST_REACH: u64 = 1 << 10;
 const GROWTH: u64 = 8;
 /// Keys whose records are returned. Each record keeps its batch in memory.
 const MAX_KEPT: usize = 256;
+/// How long a lookup may be without a connection. The scan that follows reports why there is none.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Where the last records are.
 #[derive(Clone, Debug)]
@@ -149,11 +152,20 @@ impl<'a> Query<'a> {
         self.find_current(by, false).await
     }
 
-    /// Does the same as [`current`](Self::current) for each key in each channel.
+    /// Does the same as [`current`](Self::current) for each key in each channel. A deleted key has no value.
+    ///
+    /// With [`By::Time`], a single channel's [index](netchan::Settings::keys) spares it the reading, for up to 4,096 keys. It then leaves
+    /// out a record without a key that is older than all current values.
     ///
     /// # Errors
     /// There are more than [`MAX_RECORDS`] keys, or a receiver fails.
     pub async fn current_of_keys(&mut self, by: By) -> Result<Current> {
+        if by == By::Time
+            && !self.selection.is_of_many()
+            && let Some(current) = self.current_by_index().await?
+        {
+            return Ok(current);
+        }
         self.find_current(by, true).await
     }
 
@@ -211,8 +223,41 @@ impl<'a> Query<'a> {
     async fn find_current(&mut self, by: By, is_per_key: bool) -> Result<Current> {
         let mut all = self.selection.clone().from(Start::Earliest);
         (all.filter, all.until) = (None, None);
-        let mut source = self.open(all).await?;
-        let (mut values, mut by_event) = (BTreeMap::new(), BTreeMap::new());
+        self.update(BTreeMap::new(), all, by, is_per_key).await
+    }
+
+    /// The current value of each key of one channel; `None` if its index cannot tell.
+    async fn current_by_index(&mut self) -> Result<Option<Current>> {
+        // A lookup has no events, by which the caller could limit the wait for a node.
+        self.resolve(Start::Latest).await?;
+        let lookup = self.selection.open_lookup(self.node, LOOKUP_PATIENCE.min(self.answer_time)).await?;
+        let Ok(mut newest) = lookup.each_key().await else { return Ok(None) };
+        newest.records.retain(|(_, record)| !record.is_deletion());
+        let Some(first) = newest.records.iter().map(|(at, _)| *at).min_by_key(|at| at.offset) else {
+            return Ok(None);
+        };
+        let is_kept = newest.records.len() <= MAX_KEPT;
+        let values = newest.records.into_iter().map(|(position, record)| {
+            let key = (lookup.name().clone(), position.log, record.key().map(|key| key.to_vec()));
+            (key, Value { position, record: is_kept.then_some(record), passed: None })
+        });
+        // The index knows neither the records without a key, nor those that were sent since it has answered.
+        let others = Filter::parse(&format!("not key exists or offset >= {}", newest.position.offset));
+        let mut rest = self.selection.clone().from(Start::Resume(first));
+        (rest.filter, rest.until) = (Some(others.map_err(netchan::Error::from)?), None);
+        self.update(values.collect(), rest, By::Time, true).await.map(Some)
+    }
+
+    /// Has the records of `later` replace these values.
+    async fn update(
+        &mut self,
+        mut values: BTreeMap<(ChannelName, LogId, Option<Vec<u8>>), Value>,
+        later: Selection,
+        by: By,
+        is_per_key: bool,
+    ) -> Result<Current> {
+        let mut source = self.open(later).await?;
+        let mut by_event = BTreeMap::new();
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key = (
@@ -220,6 +265,11 @@ impl<'a> Query<'a> {
                     position.log,
                     record.key().filter(|_| is_per_key).map(|key| key.to_vec()),
                 );
+                if is_per_key && record.is_deletion() {
+                    values.remove(&key);
+                    by_event.remove(&key);
+                    continue;
+                }
                 let is_kept = values.len() <= MAX_KEPT || !is_per_key;
                 let mut value = Value { position, record: is_kept.then(|| record.clone()), passed: None };
                 if by == By::EventTime
