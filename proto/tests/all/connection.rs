@@ -16,10 +16,10 @@ use netchan_proto::limits::{
 };
 use netchan_proto::wire::{
     AckLevel, Append, Assign, Auth, Before, Call, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake,
-    Cursors, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, GoAway, Hello, List, LogInfo, Message,
-    NamePrefix, Note, Open, Opened, PREFACE, Progress, PublishAck, PublishNote, PublishOpen, PublishOpened,
-    Range, Readers, Reject, Relayed, Reply, Request, Roles, Seek, Seeked, SettingsChange, Start, StreamId,
-    Truncate, Truncated, Watch, Watched, Welcome, Work,
+    Cursors, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, GoAway, Hello, List, LogInfo, Lookup,
+    LookupReply, Message, NamePrefix, Note, Open, Opened, PREFACE, Progress, PublishAck, PublishNote,
+    PublishOpen, PublishOpened, Range, Readers, Reject, Relayed, Reply, Request, Roles, Seek, Seeked, Select,
+    SettingsChange, Start, StreamId, Truncate, Truncated, Watch, Watched, Welcome, Work,
 };
 use netchan_proto::{
     ChannelName, CursorName, Durability, Epoch, ErrorCode, Instant, LogId, NodeId, Offset, Pattern,
@@ -568,6 +568,25 @@ fn cursor_commits_are_exempt_from_the_rate_limit() {
         });
         assert_eq!(error.and_then(|error| error.code()), Some(ErrorCode::CALM));
     }
+}
+
+/// NC-FRM-028, NC-KEY-014
+#[test]
+fn lookups_are_limited_only_by_the_number_of_streams() {
+    let asked = Request::Lookup(Lookup::new(name(), Select::EachKey));
+    let page = LookupReply::new(Position { log: info().id, epoch: Epoch(0), offset: Offset(0) });
+    let mut pair = Pair::ready();
+    for _ in 0..10 * MAX_CONTROL_RATE {
+        let id = pair.dialler.request(asked.clone()).unwrap();
+        feed(&mut pair.listener, &drain(&mut pair.dialler), Instant(0)).unwrap();
+        pair.listener.reply(id, Reply::Lookup(page.clone()));
+        let events = feed(&mut pair.dialler, &drain(&mut pair.listener), Instant(0));
+        assert_eq!(events, Ok(vec![Event::Reply(id, Reply::Lookup(page.clone()))]));
+    }
+    let (mut listener, asked) = (Pair::ready().listener, Message::Request(asked));
+    let is_taken =
+        |number: &u32| !feed(&mut listener, &frame(2 * number + 1, &asked), Instant(0)).unwrap().is_empty();
+    assert_eq!((0..2 * MAX_STREAMS as u32).filter(is_taken).count(), MAX_STREAMS);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use netchan_proto::Roles;
 use netchan_proto::batch::{AppendTooLarge, AtomicBatch};
-use netchan_proto::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_PAYLOAD};
+use netchan_proto::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_CONDITION_KEYS, MAX_PAYLOAD};
+use netchan_proto::{NewRecord, Position, Roles};
 
 use super::*;
 
@@ -18,6 +18,23 @@ fn records(count: usize) -> AtomicBatch {
     batch
 }
 
+fn announcing() -> Connection {
+    let mut config = config(Side::Listener, None);
+    config.roles = config.roles.and(Roles::ANNOUNCES);
+    Connection::new(config, NOW)
+}
+
+fn position(offset: u64) -> Position {
+    Position { log: LOG, epoch: Epoch(1), offset: Offset(offset) }
+}
+
+/// Records whose keys must be unchanged since offset 4.
+fn conditional(count: usize) -> AtomicBatch {
+    let mut batch = records(count);
+    batch.if_keys_unchanged(position(4)).unwrap();
+    batch
+}
+
 impl Script<Publisher, PublisherEvent> {
     fn appending() -> Self {
         let mut script = Script::publisher();
@@ -27,9 +44,7 @@ impl Script<Publisher, PublisherEvent> {
 
     /// Connects to a node that declares appends, and runs until the publisher has sent what it has.
     fn reopen(&mut self, next_sequence: u64, text: &'static str) -> Result<(), ClientError> {
-        let mut config = config(Side::Listener, None);
-        config.roles = config.roles.and(Roles::ANNOUNCES);
-        self.connect_to(Connection::new(config, NOW).serving_appends());
+        self.connect_to(announcing().serving_appends().serving_key_conditions());
         self.accept_with(next_sequence, note(text))?;
         self.seen.clear();
         assert_eq!(self.next(), Ok(None));
@@ -200,4 +215,47 @@ fn a_batch_takes_records_up_to_its_limits() {
     assert_eq!(batch.push(&vec![0u8; rest + 1].as_record()), Err(AppendTooLarge::Batch));
     batch.push(&vec![0u8; rest].as_record()).unwrap();
     assert_eq!((batch.len(), batch.byte_len()), (2, MAX_APPEND));
+}
+
+/// NC-KEY-030
+#[test]
+fn each_connection_must_declare_conditions_on_keys() {
+    let mut script = Script::appending();
+    script.client.append(&mut conditional(1), None, None).unwrap();
+    assert_eq!(script.next(), Ok(None));
+    script.connect_to(announcing().serving_appends());
+    script.accept(0).unwrap();
+    assert_eq!(script.next(), Err(ClientError::NoKeyConditions));
+    assert!(
+        !script.seen.iter().any(|event| matches!(event, Event::AppendRequest(..) | Event::PublishData(..)))
+    );
+}
+
+/// NC-KEY-032
+#[test]
+fn a_condition_on_keys_is_awaited_sent_again_and_refused_like_the_other() {
+    let mut script = Script::appending();
+    assert_eq!(script.client.append(&mut conditional(0), None, Some(&note("a"))), Err(SendError::Empty));
+    assert_eq!(script.client.append(&mut conditional(2), None, None), Ok(0..2));
+    assert_eq!(script.next(), Ok(None));
+    assert_eq!(script.client.send("early"), Err(SendError::Full));
+    let sent = std::mem::take(&mut script.seen);
+    assert!(matches!(&sent[0], Event::AppendRequest(_, append) if append.keys_unchanged == [position(4)]));
+    script.reopen(0, "").unwrap();
+    assert_eq!(script.seen, sent);
+    assert_eq!(script.reply(7), Ok(Some(PublisherEvent::Conflict { next: Offset(7) })));
+    assert_eq!(script.client.send("next"), Ok(0));
+}
+
+#[test]
+fn only_different_keys_and_positions_count_towards_the_limit_of_a_condition() {
+    let mut batch = records(1);
+    for number in (0..MAX_CONDITION_KEYS as u64).chain(0..9) {
+        batch.push(&NewRecord::new("x").key(number.to_string()).as_record()).unwrap();
+        batch.if_keys_unchanged(position(number)).unwrap();
+    }
+    assert_eq!(batch.condition_keys().map(|keys| keys.len()), Ok(MAX_CONDITION_KEYS));
+    assert_eq!(batch.if_keys_unchanged(position(99)), Err(AppendTooLarge::Condition));
+    batch.push(&NewRecord::new("x").key("").as_record()).unwrap();
+    assert_eq!(batch.condition_keys(), Err(AppendTooLarge::Condition));
 }

@@ -41,6 +41,8 @@ fn settings_must_be_in_order_and_valid() {
         &[(6, 1025)],
         &[(6, 1 << 16)],
         &[(15, 3)],
+        &[(19, 3)],
+        &[(19, 256)],
         &[(1, u64::MAX)],
     ] {
         assert_eq!(refused(said(bad)), (ErrorCode::MALFORMED, false), "{bad:?}");

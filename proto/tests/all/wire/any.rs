@@ -9,8 +9,9 @@ use netchan_proto::limits::{MAX_ERROR_TEXT, MAX_NOTE, MAX_PARTITIONS, MAX_ROOM};
 use netchan_proto::settings::Setting;
 use netchan_proto::wire::*;
 use netchan_proto::{
-    ChannelName, Content, CursorName, Digest, Durability, Epoch, ErrorCode, Filter, LogId, NodeId, Offset,
-    Partitions, Pattern, Permissions, Position, Positions, ProducerId, Settings, Timestamp,
+    AsRecord, ChannelName, Content, CursorName, Digest, Durability, Epoch, ErrorCode, Filter, LogId,
+    NewRecord, NodeId, Offset, Partitions, Pattern, Permissions, Position, Positions, ProducerId, Record,
+    Settings, Timestamp,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -39,6 +40,10 @@ fn epoch() -> impl Strategy<Value = Epoch> {
 
 fn log() -> impl Strategy<Value = LogId> {
     any::<[u8; 16]>().prop_map(LogId)
+}
+
+fn position() -> impl Strategy<Value = Position> {
+    (log(), epoch(), offset()).prop_map(|(log, epoch, offset)| Position { log, epoch, offset })
 }
 
 fn code() -> impl Strategy<Value = ErrorCode> {
@@ -73,11 +78,7 @@ fn start() -> impl Strategy<Value = Start> {
         time().prop_map(Start::Time),
         number().prop_map(|nanos| Start::Ago(Duration::from_nanos(nanos))),
         number().prop_map(Start::Last),
-        (log(), epoch(), offset()).prop_map(|(log, epoch, offset)| Start::Resume(Position {
-            log,
-            epoch,
-            offset
-        })),
+        position().prop_map(Start::Resume),
     ]
 }
 
@@ -263,11 +264,13 @@ fn known() -> impl Strategy<Value = Option<KnownProducers>> {
 }
 
 fn append() -> impl Strategy<Value = Append> {
-    let with_records = (number(), 1..=65_536u32, maybe_offset(), proptest::option::of(note())).prop_map(
-        |(first, count, if_next, note)| {
-            Append::new(first.min(u64::MAX - u64::from(count)), count, if_next, note)
-        },
-    );
+    let positions = prop::collection::vec(position(), 0..3);
+    let with_records = (number(), 1..=65_536u32, maybe_offset(), proptest::option::of(note()), positions)
+        .prop_map(|(first, count, if_next, note, positions)| {
+            let mut append = Append::new(first.min(u64::MAX - u64::from(count)), count, if_next, note);
+            append.keys_unchanged = positions;
+            append
+        });
     let note_alone = (number(), note()).prop_map(|(first, note)| Append::new(first, 0, None, Some(note)));
     prop_oneof![with_records, note_alone]
 }
@@ -415,13 +418,6 @@ fn members() -> BoxedStrategy<Message> {
 fn cursors() -> BoxedStrategy<Message> {
     let cursor = || "[a-zA-Z0-9._-]{1,64}".prop_map(|cursor| CursorName::new(&cursor).unwrap());
     let key = move || (name(), cursor()).prop_map(|(channel, cursor)| CursorKey { channel, cursor });
-    let position = || {
-        (any::<[u8; 16]>(), epoch(), number()).prop_map(|(log, epoch, offset)| Position {
-            log: LogId(log),
-            epoch,
-            offset: Offset(offset),
-        })
-    };
     let positions = move |least: usize| {
         prop::collection::btree_map(any::<[u8; 16]>(), position(), least..5).prop_map(|map| {
             let positions = map.into_iter().map(|(log, at)| Position { log: LogId(log), ..at });
@@ -528,7 +524,7 @@ fn settings() -> impl Strategy<Value = Settings> {
     numbers.prop_map(|said| {
         let mut settings = Settings::default();
         for (which, value) in said {
-            let setting = Setting::ALL[which.index(Setting::ALL.len())];
+            let setting = *Setting::ALL.get(which.index(Setting::ALL.len() + 1)).unwrap_or(&Setting::KEYS);
             // For some settings only small numbers are valid.
             let _ = settings.set(setting, value) || settings.set(setting, value % 3);
         }
@@ -593,6 +589,43 @@ fn request() -> BoxedStrategy<Message> {
     .boxed()
 }
 
+fn lookups() -> BoxedStrategy<Message> {
+    let bytes = |most| prop::collection::vec(any::<u8>(), 0..most).prop_map(Bytes::from);
+    let select = prop_oneof![
+        bytes(40).prop_map(Select::Newest),
+        bytes(40).prop_map(Select::History),
+        Just(Select::EachKey)
+    ];
+    let asked = (name(), select, position(), maybe_offset()).prop_map(|(name, select, position, next)| {
+        let mut asked = Lookup::new(name, select);
+        asked.after = next.map(|next| (position, next));
+        Message::Request(Request::Lookup(asked))
+    });
+    let record =
+        (bytes(8), bytes(20), 0..3, time(), epoch()).prop_map(|(key, payload, kind, time, epoch)| {
+            let new = if kind == 0 { NewRecord::deletion(key) } else { NewRecord::new(payload).key(key) };
+            let mut found = FoundRecord::new(Record::copied(Offset(0), time, &new.as_record()), epoch);
+            if kind == 1 {
+                (found.record, found.is_whole) = (Record::new(Offset(0), time, Bytes::new()), false);
+            }
+            found
+        });
+    let records = prop::collection::btree_map(0..100u64, record, 0..4);
+    let page = (position(), any::<[bool; 2]>(), prop::option::of(0..MAX_PARTITIONS), content(), records)
+        .prop_map(|(position, [is_first, has_next], partition, content, records)| {
+            let mut page =
+                LookupReply::new(Position { offset: position.offset.max(Offset(101)), ..position });
+            page.next = (has_next && !records.is_empty()).then_some(Offset(100));
+            (page.is_first, page.partition, page.content) = (is_first, partition, content);
+            for (offset, mut found) in records {
+                found.record.offset = Offset(offset);
+                page.records.push(found);
+            }
+            Message::Reply(Reply::Lookup(page))
+        });
+    prop_oneof![asked, page].boxed()
+}
+
 pub(crate) fn message() -> impl Strategy<Value = Message> {
     prop_oneof![
         handshake(),
@@ -605,6 +638,7 @@ pub(crate) fn message() -> impl Strategy<Value = Message> {
         members(),
         jobs(),
         administration(),
+        lookups(),
         prop::sample::select(example_frames()),
     ]
 }
@@ -673,6 +707,7 @@ pub(crate) fn has_params(kind: FrameType) -> bool {
         FrameType::SEEKED,
         FrameType::PUBLISH_OPEN,
         FrameType::PUBLISH_OPENED,
+        FrameType::APPEND,
         FrameType::WORK,
         FrameType::CALL,
         FrameType::BUCKET_REPLY,

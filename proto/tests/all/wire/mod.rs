@@ -6,6 +6,7 @@ mod append;
 mod cursors;
 mod header;
 mod jobs;
+mod keys;
 mod limits;
 mod members;
 mod status;
@@ -39,7 +40,8 @@ fn bare(mut message: Message) -> Message {
             (open.content, open.partitions, open.settings) = (None, None, Settings::default());
         }
         Message::PublishOpened(opened) => (opened.partitions, opened.known) = (None, None),
-        Message::Serves(serves) => serves.appends = false,
+        Message::Serves(serves) => (serves.appends, serves.key_conditions) = (false, false),
+        Message::Append(append) => append.keys_unchanged.clear(),
         Message::Relayed(relayed) => {
             *relayed = Relayed { tokens: relayed.tokens.clone(), ..Relayed::default() }
         }
@@ -191,6 +193,8 @@ fn reserved_bytes_and_unknown_numbers_are_refused() {
         (FrameType::APPEND, 1, &[0]),
         (FrameType::APPEND, 3, &[0]),
         (FrameType::LIST_REPLY, 0, &[0, 1]),
+        (FrameType::LOOKUP, 0, &[0, 1, 2]),
+        (FrameType::LOOKUP_REPLY, 36, &[0, 1]),
     ];
     let samples = one_of_each();
     for &(kind, at, allowed) in zeros_or_enum {
