@@ -17,6 +17,8 @@ pub(crate) struct ServedNode {
     pub served: Option<Served>,
     /// It announces neither appends nor streams for watched channels, like an earlier release.
     pub is_old: bool,
+    /// It announces this instead while it is old.
+    pub old_serves: Serves,
     must_announce: bool,
     woken: Arc<WakeCount>,
     waker: Waker,
@@ -25,7 +27,15 @@ pub(crate) struct ServedNode {
 impl ServedNode {
     pub(crate) fn new(node: impl Into<Arc<TestNode>>) -> ServedNode {
         let (woken, waker) = WakeCount::new();
-        ServedNode { node: node.into(), served: None, is_old: false, must_announce: false, woken, waker }
+        ServedNode {
+            node: node.into(),
+            served: None,
+            is_old: false,
+            old_serves: Serves::default(),
+            must_announce: false,
+            woken,
+            waker,
+        }
     }
 }
 
@@ -49,7 +59,7 @@ impl NodeEnd for ServedNode {
             served.work(now, &self.waker);
             let connection = served.connection().unwrap();
             if connection.is_ready() && std::mem::take(&mut self.must_announce) {
-                connection.announce(Serves::default());
+                connection.announce(self.old_serves.clone());
                 connection.stop_when_ready(false);
             }
             let mut worked = false;

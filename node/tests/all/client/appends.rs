@@ -2,12 +2,12 @@
 
 use netchan_node::api::sender::{Append, Appended};
 use netchan_node::{ErrorKind, Machine, PublisherCore, PublisherOptions, Sender};
-use netchan_proto::Offset;
 use netchan_proto::wire::Note;
+use netchan_proto::{Epoch, Keys, NewRecord, Offset, Position};
 
 use crate::publishing::{now, options, poll, publisher, send};
 use crate::served_node::ServedNode;
-use crate::test_node::TestNode;
+use crate::test_node::{TestNode, name};
 use crate::wire::Wire;
 
 struct Scene {
@@ -34,6 +34,13 @@ impl Scene {
             self.wire.run(&mut self.core, &mut self.peer);
         }
         panic!("the append is not answered");
+    }
+
+    /// Gives the channel an index, and returns an append on the condition that its key has no record.
+    fn first_of_key(&self) -> Append {
+        self.peer.node.store.change_keys(&name("orders"), Keys::Indexed).unwrap();
+        let start = Position { log: self.peer.node.log("orders").id(), epoch: Epoch(0), offset: Offset(0) };
+        self.sender.append([NewRecord::new("x").key("ann")]).if_keys_unchanged(start)
     }
 
     fn stored(&self) -> u64 {
@@ -92,6 +99,52 @@ fn appends_have_the_same_results_wherever_the_wire_is_cut() {
                 (3, 3, note("alone")),
                 "{at}"
             );
+            if scene.wire.dials == dials {
+                break;
+            }
+        }
+    }
+}
+
+/// NC-KEY-030
+#[test]
+fn a_node_that_declares_only_appends_gets_no_condition_on_keys() {
+    let mut scene = Scene::connected(false);
+    (scene.peer.is_old, scene.peer.old_serves.appends, scene.peer.served) = (true, true, None);
+    scene.wire.run(&mut scene.core, &mut scene.peer);
+    assert_eq!(scene.finish(scene.first_of_key()), Err(ErrorKind::Unsupported));
+    assert_eq!(scene.finish(scene.sender.append(["a"]).if_next(Offset(0))).unwrap().first, Some(Offset(0)));
+
+    (scene.peer.is_old, scene.peer.served) = (false, None);
+    scene.wire.run(&mut scene.core, &mut scene.peer);
+    assert_eq!(scene.finish(scene.first_of_key()).unwrap().first, Some(Offset(1)));
+}
+
+/// NC-KEY-030
+#[test]
+fn a_publisher_ends_if_its_unanswered_condition_on_keys_meets_an_older_node() {
+    let mut scene = Scene::connected(false);
+    (scene.peer.is_old, scene.peer.old_serves.appends, scene.wire.to_peer) = (true, true, 1);
+    assert_eq!(scene.finish(scene.first_of_key()), Err(ErrorKind::Unsupported));
+    assert!(scene.core.is_over());
+    assert_eq!(scene.stored(), 0);
+}
+
+/// NC-KEY-032
+#[test]
+fn a_condition_on_keys_holds_once_wherever_the_wire_is_cut() {
+    for is_towards_node in [true, false] {
+        for at in 1.. {
+            let mut scene = Scene::connected(false);
+            let dials = scene.wire.dials;
+            *(if is_towards_node { &mut scene.wire.to_peer } else { &mut scene.wire.to_client }) = at;
+            assert_eq!(scene.finish(scene.first_of_key()).map(drop), Ok(()), "{at}");
+            assert_eq!(
+                scene.finish(scene.first_of_key()),
+                Err(ErrorKind::Conflict { next: Offset(1) }),
+                "{at}"
+            );
+            assert_eq!(scene.stored(), 1, "{at}");
             if scene.wire.dials == dials {
                 break;
             }

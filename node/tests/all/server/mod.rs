@@ -7,6 +7,7 @@ mod cursors;
 mod durability;
 mod existing;
 mod filters;
+mod keys;
 mod limits;
 mod notes;
 mod partitions;
