@@ -7,14 +7,14 @@ use netchan_proto::conn::{Connection, ConnectionConfig, Event, Side};
 use netchan_proto::limits::{MAX_DATA, MAX_OUTBOUND_BYTES, PEER_TIMEOUT};
 use netchan_proto::wire::{
     AckLevel, Append, Before, Counter, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors,
-    CursorsReply, Description, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, Message, NodeStatus,
-    Note, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen, PublishOpened, ReaderInfo,
-    ReaderKind, Readers, ReadersReply, Reply, Request, Roles, Seek, Seeked, SettingsChange, Start, StreamId,
-    Truncate, Truncated, Watch, Watched,
+    CursorsReply, Description, End, ErrorFrame, FoundRecord, FrameHeader, FrameType, Gap, GapReason, Lookup,
+    LookupReply, Message, NodeStatus, Note, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen,
+    PublishOpened, ReaderInfo, ReaderKind, Readers, ReadersReply, Reply, Request, Roles, Seek, Seeked,
+    Select, SettingsChange, Start, StreamId, Truncate, Truncated, Watch, Watched,
 };
 use netchan_proto::{
-    ChannelName, CursorName, Durability, Epoch, ErrorCode, Filter, Instant, LogId, NodeId, Offset, Pattern,
-    Position, Positions, ProducerId, Settings, Timestamp, Token,
+    AsRecord, ChannelName, CursorName, Durability, Epoch, ErrorCode, Filter, Instant, LogId, NewRecord,
+    NodeId, Offset, Pattern, Position, Positions, ProducerId, Record, Settings, Timestamp, Token,
 };
 
 use crate::Operations;
@@ -164,12 +164,37 @@ pub(crate) fn append(first_sequence: u64, input: &mut Operations<'_>) -> Append 
     let bits = input.byte();
     let count = u32::from(bits & 3);
     let if_next = (count > 0 && bits & 4 != 0).then_some(Offset(u64::from(bits >> 4)));
-    Append::new(
-        first_sequence,
-        count,
-        if_next,
-        Note::new(vec![bits]).ok().filter(|_| count == 0 || bits & 8 != 0),
-    )
+    let note = Note::new(vec![bits]).ok().filter(|_| count == 0 || bits & 8 != 0);
+    let mut append = Append::new(first_sequence, count, if_next, note);
+    // Derived from existing bits, because the corpus is older than this condition.
+    append.keys_unchanged.extend((count > 0 && bits & 128 != 0).then(|| position(bits >> 4 & 7)));
+    append
+}
+
+fn position(offset: u8) -> Position {
+    Position { log: LogId([7; 16]), epoch: Epoch(offset.min(1).into()), offset: Offset(offset.into()) }
+}
+
+fn lookup(input: &mut Operations<'_>) -> Request {
+    let (bits, key) = (input.byte(), Bytes::from_static(b"k"));
+    let select = match bits & 3 {
+        0 => Select::EachKey,
+        1 => Select::History(key),
+        _ => Select::Newest(key),
+    };
+    let mut asked = Lookup::new(name(), select);
+    asked.after = (bits & 4 != 0).then(|| (position(bits), Offset(1)));
+    Request::Lookup(asked)
+}
+
+/// A page whose offsets may contradict each other.
+fn page(input: &mut Operations<'_>) -> Reply {
+    let mut page = LookupReply::new(position(input.byte()));
+    let record =
+        Record::copied(Offset(input.byte().into()), Timestamp(0), &NewRecord::deletion("k").as_record());
+    page.records.push(FoundRecord::new(record, Epoch(1)));
+    page.next = Some(Offset(input.byte().into())).filter(|next| next.0 > 0);
+    Reply::Lookup(page)
 }
 
 pub(crate) fn publish_opened(input: &mut Operations<'_>) -> PublishOpened {
@@ -250,6 +275,8 @@ fn plausible(input: &mut Operations<'_>) -> Option<Message> {
         11 if choice > 200 => Message::Append(append(0, input)),
         11 if choice > 160 => Message::AppendReply(Offset(input.byte().into())),
         11 => Message::PublishClose,
+        12 if choice > 200 => Message::Request(lookup(input)),
+        12 if choice > 160 => Message::Reply(page(input)),
         12 => Message::Request(Request::Stat(name())),
         13 => Message::Ping(input.long()),
         14 => Message::Error(ErrorFrame::new(ErrorCode::INTERNAL, "x")),
@@ -372,6 +399,8 @@ fn command(connection: &mut Connection, input: &mut Operations<'_>) {
         16 if choice >= 128 => connection.append_reply(id, Offset(input.byte().into())),
         16 if choice >= 64 => drop(connection.publish_open(&publish_open())),
         16 => connection.publish_note(id, &PublishNote { next_sequence: 0, note: Note::default() }),
+        17 if choice >= 192 => drop(connection.request(lookup(input))),
+        17 if choice >= 128 => connection.reply(id, page(input)),
         17 => drop(connection.request(Request::Status)),
         18 if id.0 & 1 == 1 => drop(connection.watch(&watch())),
         20 if id.0 & 1 == 1 => connection.watched(id, &Watched::default()),

@@ -14,6 +14,7 @@ mod formats;
 mod http;
 mod jobs;
 mod json;
+mod key_file;
 mod members;
 mod pattern;
 mod pipes;
@@ -41,6 +42,7 @@ pub use formats::{batch, batch_stream, compressed, frame, message};
 pub use http::{http_access, http_head, http_protocol, http_records};
 pub use jobs::{group, job_messages};
 pub use json::json_fields;
+pub use key_file::key_file;
 pub use members::members;
 pub use pattern::pattern;
 pub use position::position_file;
@@ -68,6 +70,7 @@ pub const TARGETS: &[Target] = &[
     ("subscription", subscription),
     ("publishing", publishing),
     ("recovery", recovery),
+    ("key_file", key_file),
     ("filter", filter),
     ("pattern", pattern),
     ("members", members),

@@ -9,7 +9,7 @@ use netchan_proto::batch::{AtomicBatch, Stamp};
 use netchan_proto::client::{Publisher, PublisherEvent, Reconnect};
 use netchan_proto::conn::{Connection, ConnectionConfig, Event};
 use netchan_proto::wire::{AckLevel, Append, End, Note, PublishAck, PublishNote, PublishOpened, StreamId};
-use netchan_proto::{AsRecord, Durability, Epoch, Instant, Offset, Roles, Side, Timestamp};
+use netchan_proto::{AsRecord, Durability, Epoch, Instant, Keys, NewRecord, Offset, Roles, Side, Timestamp};
 use netchan_store::disk::SimDisk;
 use netchan_store::{Commit, LogOptions, Store, StoreOptions};
 
@@ -26,12 +26,14 @@ pub fn publishing(data: &[u8]) {
     let mut input = Operations::new(data);
     let bits = input.byte();
     let durability = if bits & 2 == 0 { Durability::Sync } else { Durability::Os };
-    if bits & 1 == 0 { node(durability, input) } else { publisher(durability, input) }
+    let keys = if bits & 4 == 0 { Keys::Indexed } else { Keys::None };
+    if bits & 1 == 0 { node(durability, keys, input) } else { publisher(durability, input) }
 }
 
 fn records(count: u32) -> AtomicBatch {
     let mut batch = AtomicBatch::default();
-    (0..count).for_each(|_| batch.push(&"x".as_record()).expect("a few records fit"));
+    let record = NewRecord::new("x").key(count.to_string());
+    (0..count).for_each(|_| batch.push(&record.as_record()).expect("a few records fit"));
     batch
 }
 
@@ -54,11 +56,12 @@ fn carry(from: &mut Connection, to: &mut Connection) {
 }
 
 /// A mistake ends only its stream, and no answer promises more than is durable.
-fn node(durability: Durability, mut input: Operations<'_>) {
+fn node(durability: Durability, keys: Keys, mut input: Operations<'_>) {
     let options = StoreOptions { commit: Commit::Manual, seed: Some(1), ..StoreOptions::default() };
     let store = Store::open(Arc::new(SimDisk::new(1)), options).expect("an empty disk");
     let options = LogOptions { durability, segment_bytes: 16 << 10, ..LogOptions::default() };
     let log = store.create_or_open(&publish_open().name, &options).expect("a new log");
+    store.change_keys(log.name(), keys).expect("an index can be added");
     let core =
         NodeCore::new(NodeConfig { store: Some(store.clone()), seed: Some(1), ..NodeConfig::default() })
             .expect("a node");
@@ -95,7 +98,8 @@ fn node(durability: Durability, mut input: Operations<'_>) {
         if input.is_empty() {
             break;
         }
-        let (choice, append) = (input.byte(), append(next, &mut input));
+        let (choice, mut append) = (input.byte(), append(next, &mut input));
+        append.keys_unchanged.iter_mut().for_each(|position| position.log = log.id());
         let mut bytes = Bytes::new();
         match choice & 15 {
             0 => next = u64::from(input.byte() & 15),
@@ -129,15 +133,14 @@ fn publisher(durability: Durability, mut input: Operations<'_>) {
             NOW,
         )
     };
-    let mut peer = connect(&mut reconnect).serving_appends();
+    let mut peer = connect(&mut reconnect).serving_appends().serving_key_conditions();
     let (mut next, mut stored, mut last) = (0, 0, None::<Append>);
     for _ in 0..STEPS {
         for _ in 0..ROUNDS {
             match publisher.poll(&mut reconnect, NOW) {
                 Err(_) | Ok(Some(PublisherEvent::Closed)) => return,
                 Ok(Some(PublisherEvent::Conflict { .. })) => {
-                    next =
-                        last.take().filter(|last| last.if_next.is_some()).expect("a condition").first_sequence
+                    next = last.take().filter(Append::has_condition).expect("a condition").first_sequence
                 }
                 Ok(Some(PublisherEvent::Noted { .. })) => {
                     assert_eq!(last.take().expect("an append").count, 0)
@@ -163,7 +166,8 @@ fn publisher(durability: Durability, mut input: Operations<'_>) {
         let number = u64::from(choice >> 6);
         match choice & 15 {
             0 if number == 0 => peer = connect(&mut reconnect),
-            0 | 1 => peer = connect(&mut reconnect).serving_appends(),
+            0 if number == 1 => peer = connect(&mut reconnect).serving_appends(),
+            0 | 1 => peer = connect(&mut reconnect).serving_appends().serving_key_conditions(),
             2 if number == 0 => publisher.close(),
             2 if number == 1 => peer.end(ID, End::Closed),
             2 => stored = u64::from(input.byte()) % (next + 2),
@@ -186,9 +190,9 @@ fn publisher(durability: Durability, mut input: Operations<'_>) {
             }
             _ => {
                 let append = append(next, &mut input);
-                if let Ok(sequences) =
-                    publisher.append(&mut records(append.count), append.if_next, append.note.as_ref())
-                {
+                let mut batch = records(append.count);
+                append.keys_unchanged.iter().for_each(|position| batch.set_keys_unchanged(*position));
+                if let Ok(sequences) = publisher.append(&mut batch, append.if_next, append.note.as_ref()) {
                     assert_eq!(sequences, append.sequences());
                     (next, last) = (sequences.end, Some(append));
                 }
