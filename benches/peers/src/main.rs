@@ -4,12 +4,19 @@
 //! |---|---|
 //! | `streams` | the comparison of streams of records |
 //! | `jobs` | the comparison of job queues |
+//! | `keys` | the comparison of state by key |
 //! | `server` | the servers of the other systems |
 //! | `process` | child processes, and their use of CPU and memory |
+//! | `lines` | a connection for protocols of lines |
+//! | `conditions` | the head of a report |
 //! | `spread` | medians and ratios over rounds |
 #![forbid(unsafe_code)]
 
+mod conditions;
 mod jobs;
+#[cfg(feature = "keys")]
+mod keys;
+mod lines;
 mod process;
 mod server;
 mod spread;
@@ -19,7 +26,7 @@ mod tls;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Compare netchan with other systems
+/// Compare netchan with other systems. For state by key, see `keys --help`
 #[derive(Parser)]
 #[command(bin_name = "benches/peers/run", args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -36,6 +43,13 @@ struct Arguments {
 enum Command {
     /// Compare job queues instead of streams
     Jobs(jobs::Options),
+    /// Compare state by key instead of streams
+    #[cfg(feature = "keys")]
+    Keys(keys::Options),
+    /// Run a node for the remote rows of `keys`
+    #[cfg(feature = "keys")]
+    #[command(hide = true)]
+    Node { dir: std::path::PathBuf },
     /// Run the sender or the receivers of one measurement
     #[command(hide = true)]
     Client { task: String },
@@ -49,6 +63,12 @@ fn main() -> Result<()> {
         None => streams::compare(&streams)?,
         Some(Command::Jobs(jobs)) if list_servers => list(&jobs.programs()),
         Some(Command::Jobs(jobs)) => jobs::compare(&jobs)?,
+        #[cfg(feature = "keys")]
+        Some(Command::Keys(keys)) if list_servers => list(&keys.programs()),
+        #[cfg(feature = "keys")]
+        Some(Command::Keys(keys)) => keys::compare(&keys)?,
+        #[cfg(feature = "keys")]
+        Some(Command::Node { dir }) => keys::run_node(&dir)?,
         Some(Command::Client { task }) => streams::run_client(&task)?,
     }
     Ok(())

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
-use super::lines::Lines;
 use super::queue::{Queue, SIZE};
+use crate::lines::Lines;
 
 /// Commands that are sent at once.
 const AT_ONCE: usize = 1000;

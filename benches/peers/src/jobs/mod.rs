@@ -1,7 +1,6 @@
 //! Jobs through a queue to one worker, which answers each; and calls, whose results the caller waits for.
 
 mod beanstalkd;
-mod lines;
 mod nats;
 mod netchan;
 mod queue;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 
-use super::lines::Lines;
 use super::queue::{Queue, SIZE};
+use crate::lines::Lines;
 
 /// Entries that are sent, read or acknowledged at once.
 const AT_ONCE: usize = 1000;

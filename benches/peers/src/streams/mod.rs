@@ -35,6 +35,7 @@ use self::report::{Outcome, Report, Table};
 use self::sink::Sink;
 use self::source::Source;
 use self::systems::{Baseline, SYSTEMS, System};
+use crate::conditions::{Conditions, parse_seconds};
 use crate::server::{Program, Server};
 
 #[derive(clap::Args)]
@@ -66,12 +67,6 @@ fn system_ids() -> PossibleValuesParser {
     SYSTEMS.iter().map(|system| system.about().id).into()
 }
 
-fn parse_seconds(text: &str) -> Result<Duration> {
-    let seconds = text.parse()?;
-    ensure!((0.01..=600.0).contains(&seconds), "expected 0.01 to 600");
-    Ok(Duration::from_secs_f64(seconds))
-}
-
 impl Options {
     fn systems(&self) -> impl Iterator<Item = &'static dyn System> {
         let is_chosen = |id| self.systems.is_empty() || self.systems.iter().any(|chosen| chosen == id);
@@ -97,7 +92,8 @@ pub fn compare(options: &Options) -> Result<()> {
     let out = &options.out;
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let began = Instant::now();
-    let mut report = Report::new(options.runs.get(), options.seconds)?;
+    let conditions = Conditions::new(options.runs.get(), options.seconds)?;
+    let mut report = Report { conditions, tables: Vec::new() };
     print!("{report}");
     let mut servers: Vec<_> = options.systems().map(|_| None).collect();
     for case in options.cases() {

@@ -4,6 +4,7 @@ use std::fmt::{self, Formatter};
 
 use super::case::Work;
 use super::report::{Outcome, Report, Row, Table, columns};
+use crate::conditions::Conditions;
 use crate::spread::rounded;
 
 const PANELS_ACROSS: usize = 2;
@@ -16,7 +17,7 @@ pub struct Plot<'a>(pub &'a Report);
 
 impl fmt::Display for Plot<'_> {
     fn fmt(&self, f: &mut Formatter) -> fmt::Result {
-        let Report { runs, seconds, cores, tables, .. } = self.0;
+        let Report { conditions: Conditions { runs, seconds, cores, .. }, tables } = self.0;
         let width = PANELS_ACROSS * PANEL_WIDTH;
         let height = tables.chunks(PANELS_ACROSS).map(height_of).sum::<usize>() + 2 * LINE;
         write!(f, r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" "#)?;

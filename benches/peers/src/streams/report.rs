@@ -1,29 +1,20 @@
 //! The results of a run. `Display` writes Markdown, and `Serialize` JSON.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
-use std::{fmt, fs};
+use std::fmt;
 
-use anyhow::Result;
 use serde::Serialize;
 
 use super::case::{Case, Work};
 use super::measure::{Figures, Metric};
 use super::systems::About;
+use crate::conditions::Conditions;
 use crate::spread::{Spread, rounded};
-
-/// The type of a tmpfs, as `statfs` returns it.
-const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 #[derive(Serialize)]
 pub struct Report {
-    pub runs: usize,
-    pub seconds: f64,
-    pub cores: usize,
-    processor: String,
-    /// The load average of the minute before the run.
-    load: f64,
-    data_in_memory: bool,
+    #[serde(flatten)]
+    pub conditions: Conditions,
     pub tables: Vec<Table>,
 }
 
@@ -79,20 +70,6 @@ pub fn columns(case: &Case) -> [(Metric, &'static str); 4] {
 }
 
 impl Report {
-    pub fn new(runs: usize, duration: Duration) -> Result<Report> {
-        let cpus = fs::read_to_string("/proc/cpuinfo")?;
-        let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-        Ok(Report {
-            runs,
-            seconds: duration.as_secs_f64(),
-            cores: std::thread::available_parallelism()?.get(),
-            processor: model.map_or("unknown processor", |(_, name)| name).into(),
-            load: fs::read_to_string("/proc/loadavg")?.split(' ').next().unwrap_or_default().parse()?,
-            data_in_memory: rustix::fs::statfs(std::env::temp_dir())?.f_type == TMPFS_MAGIC,
-            tables: Vec::new(),
-        })
-    }
-
     pub fn has_failures(&self) -> bool {
         self.tables.iter().flat_map(|table| &table.rows).any(|row| matches!(row.outcome, Outcome::Failed(_)))
     }
@@ -100,12 +77,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        let Report { runs, seconds, cores, processor, load, .. } = self;
-        writeln!(f, "{cores} cores ({processor}), load {load} before the run.")?;
-        writeln!(f, "Medians (lowest to highest) of {runs} × {seconds} s. Ratios are taken within a round.")?;
-        if self.data_in_memory {
-            writeln!(f, "**The data directory is in memory, so syncs are free.** Set TMPDIR to use a disk.")?;
-        }
+        self.conditions.fmt(f)?;
         self.tables.iter().try_for_each(|table| table.fmt(f))
     }
 }
