@@ -4,7 +4,7 @@ import struct
 from hashlib import sha256
 
 from netchan.core import frames, messages
-from netchan.core.connection import Connection
+from netchan.core.connection import Connection, Role
 from netchan.core.frames import Type
 
 LOG = bytes.fromhex("4c6f6700000000000000000000000001")
@@ -20,16 +20,17 @@ def split(data):
     return found
 
 
-def welcome(connection, auth=False):
+def welcome(connection, auth=False, roles=1):
     [(_, hello)] = split(connection.take_output())
     return frames.PREFACE + frames.encode(
-        Type.WELCOME, 0, struct.pack("<HH32x?", 1, 1, auth) + sha256(hello).digest()
+        Type.WELCOME, 0, struct.pack("<HH32x?", 1, roles, auth) + sha256(hello).digest()
     )
 
 
 class Scripted:
-    def __init__(self, session, round_trip=0):
-        self.session, self.now, self._round_trip = session, 0, round_trip
+    def __init__(self, session, round_trip=0, serves=b""):
+        """`serves` is the payload of SERVES, if the node sends one."""
+        self.session, self.now, self._round_trip, self.serves = session, 0, round_trip, serves
         self.connect()
 
     def connect(self):
@@ -37,7 +38,9 @@ class Scripted:
         connection = Connection(self.now, bytes(16), bytes(16))
         self.session.connected(connection)
         self.now += self._round_trip
-        self.session.receive(welcome(connection), self.now)
+        self.session.receive(welcome(connection, roles=1 | (Role.SERVES if self.serves else 0)), self.now)
+        if self.serves:
+            self.session.receive(frames.encode(Type.SERVES, 0, self.serves), self.now)
         self._at = 0
         self.opening = self.frames()[-1]
 

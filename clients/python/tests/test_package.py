@@ -10,7 +10,7 @@ from conftest import ROOT, background, fill, numbers, payloads, read, until
 import netchan
 
 
-@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 9)])
+@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 10)])
 def test_the_examples_run_with_the_program_of_the_wheel(node, tmp_path, page, count):
     examples = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
     assert len(examples) == count

@@ -7,13 +7,15 @@ import pytest
 from conftest import ROOT
 from scripted import LOG, Scripted, split
 
-from netchan import Code, Gap, Position, ProtocolError, Refused
+from netchan import Code, Gap, Position, ProtocolError, Record, Refused
 from netchan.core import batch, frames, messages
+from netchan.core.append import Append
 from netchan.core.binding import server_end_point
 from netchan.core.caller import CallerSession
 from netchan.core.connection import Connection
 from netchan.core.fields import NO_OFFSET, encode_channel, encode_start
 from netchan.core.frames import Type
+from netchan.core.lookup import Query
 from netchan.core.receiver import ReceiverSession
 from netchan.core.sender import SenderSession
 from netchan.core.worker import WorkerSession
@@ -23,7 +25,7 @@ PRODUCER = bytes.fromhex(VECTORS["producer"])
 ONLY_SENT = {"HELLO", "OPEN", "CLOSE", "PUBLISH_OPEN", "PUBLISH", "PUBLISH_CLOSE", "SEAL", "WORK", "CALL"}
 RECEIVED = {kind for kind in Type if kind.name not in {*ONLY_SENT, "CURSOR_TAKE", "CURSOR_COMMIT", "GREASE"}}
 RECEIVED -= {Type.CREATE, Type.DESCRIPTION}  # settings are not read
-RECEIVED -= {Type.WATCH, Type.CURSOR_SET, Type.CURSORS, Type.APPEND, Type.SHARED_CREDIT}
+RECEIVED -= {Type.WATCH, Type.CURSOR_SET, Type.CURSORS, Type.APPEND, Type.SHARED_CREDIT, Type.LOOKUP}
 WORDS = {"Sync": 0, "Interval": 1, "Os": 2, "Retention": 1, "Written": 1, "Durable": 2, "Token": 1}
 WORDS |= {"Dialler": 1, "Listener": 2, "STAT": 0x28, **Code.__members__, **Type.__members__}
 
@@ -56,6 +58,16 @@ def milliseconds(text):
     return 0 if text == "0ns" else float(text.removesuffix("s")) * 1000
 
 
+def position(fields):
+    return Position(**fields | {"log": bytes.fromhex(fields["log"])})
+
+
+def found(fields):
+    key, headers = fields["key"] or "", tuple((name, value.encode()) for name, value in fields["headers"])
+    record = Record(fields["offset"], fields["time"], fields["payload"].encode(), key.encode(), headers)
+    return record, fields["epoch"], fields["whole"]
+
+
 def expected_frame(vector):
     fields = {name: WORDS.get(str(value), value) for name, value in vector["fields"].items()}
     fields |= {
@@ -79,9 +91,10 @@ def expected_frame(vector):
         case Type.DATA:
             return fields["at"], raw(vector)[-int(fields["range"].split()[0]) :]
         case Type.CURSOR_REPLY:
-            return fields["generation"], [
-                Position(**at | {"log": bytes.fromhex(at["log"])}) for at in fields["position"]
-            ]
+            return fields["generation"], list(map(position, fields["position"]))
+        case Type.LOOKUP_REPLY:
+            plain = map(fields.get, ("first", "next", "partition", "content"))
+            return position(fields["position"]), *plain, list(map(found, fields["records"]))
         case Type.CURSORS_REPLY:
             return fields["more"], [tuple(cursor["key"].values()) for cursor in fields["cursors"]]
         case Type.WATCHED:
@@ -197,6 +210,17 @@ def test_work_is_its_example_with_room_0():
     session = WorkerSession("sums", 1, name="host7/2", assign="by_key", lease=1.5, attempts=0)
     [(kind, payload)] = split(example("WORK by key, waiting for the channel"))
     assert Scripted(session).opening == (kind, payload[:4] + bytes(4) + payload[8:])
+
+
+def test_lookups_and_a_condition_on_keys_are_their_examples():
+    assert Query(b"ann", history=False).encode("demo") == example("the newest record of a key")[16:]
+    query = Query(b"ann", history=True)
+    query.take_page(frames.decode(Type.LOOKUP_REPLY, example("the first page of a history")[16:]))
+    assert query.encode("demo") == example("a further page of a history")[16:]
+    append = Append([("1", "ann", ())] * 2, if_keys_unchanged=Position(LOG, 1, 3))
+    assert append.encode(41) == example("APPEND if its keys are unchanged")[16:]
+    names = "a node that accepts appends", "a node that accepts conditions on keys"
+    assert [frames.decode(Type.SERVES, example(name)[16:]).key_conditions for name in names] == [False, True]
 
 
 def test_starts_are_encoded_as_in_seek():

@@ -6,9 +6,10 @@ The classes here block. `netchan.aio` has the same for asyncio, and `netchan.cor
 from . import aio
 from ._endpoint import Options
 from ._node import Node
-from .blocking import Caller, Receiver, Sender, Worker
+from .blocking import Caller, Lookup, Receiver, Sender, Worker
 from .core.batch import Record
 from .core.fields import Position, Start
+from .core.lookup import History, Newest
 from .core.settings import Settings
 from .core.values import NewRecord
 from .core.worker import Job, Later, Reject
@@ -34,9 +35,12 @@ __all__ = [
     "Conflict",
     "Error",
     "Gap",
+    "History",
     "Job",
     "Later",
+    "Lookup",
     "NewRecord",
+    "Newest",
     "Node",
     "Options",
     "Position",

@@ -1,4 +1,4 @@
-"""The parts of the four classes that do not wait, and so are the same in both front ends."""
+"""The parts of the public classes that do not wait, and so are the same in both front ends."""
 
 import asyncio
 import json
@@ -9,19 +9,21 @@ import time
 import traceback
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Literal, Unpack, cast
 
 from ._endpoint import Endpoint, Options
 from ._handle import Handle
-from .core.append import Append
+from .core.append import Append, Positions
 from .core.batch import Bytes, Headers, Record
 from .core.caller import Call, CallerSession
 from .core.fields import Position, Start
+from .core.lookup import LookupSession, Query
 from .core.publisher import PublisherSession
 from .core.session import Requests
 from .core.settings import Durability, Settings
 from .core.subscriber import SubscriberSession
-from .core.values import NewRecord, Value, delayed, to_json
+from .core.values import Deletion, NewRecord, Value, delayed, to_json
 from .core.worker import Assign, Later, Lease, Reject, WorkerSession
 
 logger = logging.getLogger("netchan")
@@ -71,16 +73,20 @@ class SenderBase(Handle[PublisherSession]):
         """The number of this sender's records, from its first one on, that the node has acknowledged."""
         return self._session.acknowledged
 
-    def _new_append(self, records: Iterable[Value | NewRecord], if_next: int | None) -> Append:
+    def _new_append(
+        self, records: Iterable[Value | NewRecord], if_next: int | None, unchanged: Positions
+    ) -> Append:
         def fields(record: Value | NewRecord) -> tuple[Bytes, Bytes | None, Headers]:
             if not isinstance(record, NewRecord):
                 return _payload(record, self._json), None, ()
+            if isinstance(record, Deletion):
+                return b"", record.key, record.headers
             headers = record.headers if record.delay is None else delayed(record.headers, record.delay)
             return _payload(record.payload, self._json), record.key, headers
 
         if isinstance(records, Bytes | Mapping):
             raise TypeError(f"append takes a list of records, not {type(records).__name__}")
-        return Append(map(fields, records), if_next)
+        return Append(map(fields, records), if_next, unchanged)
 
     def _poll_seal(self) -> Requests | Literal[False]:
         return self._session.seal() or False
@@ -137,6 +143,28 @@ class ReceiverBase(Handle[SubscriberSession]):
 
     def _poll_record(self) -> Record | Literal[False] | None:
         return self._session.next_record() or (None if self._session.ended else False)
+
+
+class LookupBase(Handle[LookupSession]):
+    def __init__(self, target: str, **options: Unpack[Options]) -> None:
+        """Look keys up in `HOST:PORT/NAME`, a channel with the setting `keys`. It need not exist yet.
+
+        An answer includes every record that was acknowledged before the lookup began. In a channel with
+        partitions, the partition of the key answers.
+        """
+        endpoint = Endpoint(target, options)
+        session = partial(LookupSession, endpoint.channel)
+        self._attach(endpoint, session(), renew=session)
+
+    @contextmanager
+    def _looking_up(self, key: Bytes, history: bool) -> Iterator[Query]:
+        with self._lock:
+            query = self._session.lookup(key, history)
+        try:
+            yield query
+        finally:
+            with self._lock:
+                self._session.cancel(query)
 
 
 def _is_request_to_stop(error: BaseException) -> bool:

@@ -9,20 +9,23 @@ from typing import Any, Self
 from ._handles import (
     CallerBase,
     HandlerTypeError,
+    LookupBase,
     ReceiverBase,
     SenderBase,
     WorkerBase,
 )
 from ._on_loop import OnLoop
+from .core.append import Positions
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
+from .core.lookup import History, LookupSession, Newest
 from .core.publisher import PublisherSession
 from .core.subscriber import SubscriberSession
 from .core.values import Duration, NewRecord, Value, delayed, to_json
 from .core.worker import Job, WorkerSession
 from .errors import Closed
 
-__all__ = ["Caller", "Receiver", "Sender", "Worker"]
+__all__ = ["Caller", "Lookup", "Receiver", "Sender", "Worker"]
 _RECORDS_PER_TURN = 1024
 
 
@@ -59,18 +62,30 @@ class Sender(SenderBase, OnLoop[PublisherSession]):
         records: Iterable[Value | NewRecord],
         *,
         if_next: int | None = None,
+        if_keys_unchanged: Positions = (),
         timeout: float | None = None,
     ) -> int | None:
         """Store all records at consecutive offsets, or none of them, and wait until they are durable.
 
-        With `if_next`, raise `Conflict` unless the first record gets that offset. Return the first offset;
-        without `if_next` it is None if the answer was lost with a connection. `timeout` applies to queueing
-        and to the answer. After `Timeout` or cancellation, all records may still be stored.
+        With `if_next`, raise `Conflict` unless the first record gets that offset. With `if_keys_unchanged`,
+        raise it if a key of these records may have changed since that position, or since any of several.
+
+        Return the first offset; without `if_next` it is None if the answer was lost with a connection.
+        `timeout` applies to queueing and to the answer.
+        After `Timeout` or cancellation, all records may still be stored.
         """
-        append = self._new_append(records, if_next)
+        append = self._new_append(records, if_next, if_keys_unchanged)
         await self._wait(partial(self._session.append, append), timeout, "room in the queue")
         await self._wait(append.done, timeout, "the answer to an append")
         return append.offset
+
+    async def delete_key(
+        self, key: Bytes, *, if_keys_unchanged: Positions = (), timeout: float | None = None
+    ) -> int | None:
+        """Like `append`, for one record that deletes `key`. Receivers get it, with `is_deletion` set."""
+        return await self.append(
+            [NewRecord.deletion(key)], if_keys_unchanged=if_keys_unchanged, timeout=timeout
+        )
 
     async def flush(self, timeout: float | None = None) -> None:
         """Wait until the node has acknowledged all records so far. An early end leaves them queued."""
@@ -117,6 +132,27 @@ class Receiver(ReceiverBase, OnLoop[SubscriberSession]):
         if record := await self.recv():
             return record
         raise StopAsyncIteration
+
+
+class Lookup(LookupBase, OnLoop[LookupSession]):
+    """Finds the records of a key. Any number of tasks can ask at once, over one connection."""
+
+    async def get(self, key: Bytes, *, timeout: float | None = None) -> Newest:
+        """Return the newest record of a key, or none if the key is missing or deleted, and a position.
+
+        It can go on after `Timeout`, cancellation and a refused lookup, as with `Code.NO_INDEX`.
+        """
+        with self._looking_up(key, history=False) as query:
+            found = await self._wait(query.poll, timeout, "the answer to a lookup")
+        return Newest(found.records[-1] if found.records else None, found.position)
+
+    async def history(self, key: Bytes, *, timeout: float | None = None) -> History:
+        """Like `get`, but return all records of the key since it was last deleted.
+
+        They are all in memory at once. For a very long history, use a receiver's filter `key == '...'`.
+        """
+        with self._looking_up(key, history=True) as query:
+            return await self._wait(query.poll, timeout, "the answer to a lookup")
 
 
 class Worker(WorkerBase, OnLoop[WorkerSession]):

@@ -38,6 +38,7 @@ class Code(IntEnum):
     TOO_MANY_CURSORS = 0x030E
     PARTITIONED = 0x030F
     FORGOTTEN = 0x0310
+    NO_INDEX = 0x0311
     FLOW = 0x0401
     OFFSET_BEYOND_END = 0x0501
     OTHER_LOG = 0x0502
@@ -77,7 +78,7 @@ class Timeout(Error, TimeoutError):
 
 
 class Closed(Error):
-    """The sender, receiver, worker or caller is not open."""
+    """The sender, receiver, lookup, worker or caller is not open."""
 
 
 class Gap(Error):
@@ -111,7 +112,10 @@ class Truncated(Error):
 
 
 class Conflict(Error):
-    """An append has stored nothing, because the channel's next offset was `next`. Sending can continue."""
+    """An append has stored nothing, because its condition has failed. Sending can continue.
+
+    `next` was the channel's next offset.
+    """
 
     def __init__(self, next: int) -> None:
         super().__init__(next)

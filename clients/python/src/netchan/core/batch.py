@@ -15,6 +15,7 @@ MAX_PAYLOAD = 16 * 1024 * 1024
 MAX_KEY = MAX_HEADERS = MAX_RECORDS = 65_536
 MAX_BODY = 16_908_352
 NO_KEY = 2**32 - 1
+DELETED = "netchan-deleted"  # the header of a record that deletes its key
 _TAGGED = 1 << 31
 _PRODUCER, _SPARSE = 1, 2
 _PAIR = struct.Struct("<II")
@@ -56,9 +57,18 @@ class Record(_Sourced):
         """The name of the channel that the record was received from; for a partition, `NAME@3`."""
         return getattr(self, "_source", _NO_SOURCE).channel
 
+    @property
+    def is_deletion(self) -> bool:
+        """True if the record deletes its key. It then has no value."""
+        return self.key is not None and self.header(DELETED) is not None
+
     def json(self) -> Any:
-        """Decode the payload. Raise `ValueError` if it is not JSON, or its channel has another format."""
+        """Decode the payload. Raise `ValueError` for a deletion, invalid JSON, or another format."""
         channel, content = getattr(self, "_source", _NO_SOURCE)
+        if self.headers and self.is_deletion:
+            raise ValueError(
+                f"record {self.offset} of {channel!r} deletes its key; check `is_deletion` first"
+            )
         if content not in (None, "json"):
             raise ValueError(f"{channel} has the content {content}, not json; decode `payload` instead")
         try:
@@ -143,6 +153,11 @@ def decode_tagged(offset: int, time: int, data: bytes) -> Record:
         except UnicodeDecodeError:
             break
     return Record(offset, time, data[end:], key, tuple(headers))
+
+
+def from_parts(offset: int, time: int, key: bytes, headers: bytes, payload: bytes) -> Record:
+    """Return the record with these encoded headers."""
+    return decode_tagged(offset, time, b"".join((_PAIR.pack(len(key), len(headers)), key, headers, payload)))
 
 
 def encode_record(index: int, payload: Bytes, key: Bytes | None, headers: Headers) -> bytes:

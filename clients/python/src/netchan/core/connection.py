@@ -50,7 +50,7 @@ class Connection:
         self.retry_after = 0.0
         self.now = self._began = now  # `now` is the time of the last `tick`
         self.round_trip = 0.0  # from HELLO to WELCOME, which cannot wait behind data
-        self.channels, self.appends = 0, False  # as in SERVES
+        self.peer, self.channels, self.appends, self.key_conditions = b"", 0, False, False  # as in SERVES
         self._token, self._binding, self._verified = token, binding, verified
         self._input = bytearray()
         self._output = [frames.PREFACE]
@@ -70,6 +70,10 @@ class Connection:
     def ready(self) -> bool:
         """True once streams can be opened."""
         return self._expected is None and self._served is not None
+
+    def declares(self, kind: Type) -> bool:
+        """Return true if the node has named this type in SERVES."""
+        return kind in (self._served or ())
 
     def send(self, kind: Type, stream: int, payload: bytes = b"") -> None:
         self._output.append(frames.encode(kind, stream, payload))
@@ -149,7 +153,7 @@ class Connection:
         elif stream > (self._last_own if stream % 2 else self._last_foreign):
             raise ProtocolError(f"stream {stream} was never opened")
         is_open = stream in self._streams
-        if kind in (Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY, Type.CURSORS_REPLY):
+        if kind in frames.ENDING:
             self._streams.discard(stream)
         return is_open
 
@@ -163,6 +167,7 @@ class Connection:
                 self._going_away = True
             case Serves() if self._served is None:
                 self._served, self.channels, self.appends = frame.values, frame.channels, frame.appends
+                self.peer, self.key_conditions = frame.node, frame.key_conditions
             case Numbers(Type.PONG | Type.SERVES):
                 pass
             case _:

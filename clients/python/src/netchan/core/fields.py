@@ -10,13 +10,15 @@ from ..errors import Code, ProtocolError
 
 NO_OFFSET = 2**64 - 1
 CONTENT, PARTITIONS, KNOWN_PRODUCERS, SETTINGS, APPENDS = 0x10, 0x11, 0x12, 0x13, 0x17  # parameters
+KEY_CONDITIONS, KEYS_UNCHANGED = 0x19, 0x801A
 _CHANNEL = re.compile(r"([^\s\x00-\x1f\x7f-\x9f@:*#]+)(?:@(0|[1-9][0-9]{0,3}))?")
+_MAX_CONTENT = 96
 _CONTENT = re.compile(rb"[a-z0-9._-]+(\+[a-z0-9._-]+)*")
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """A receiver's place in a channel, valid over restarts. `str` and `parse` convert it to and from text."""
+    """A place in a channel, valid over restarts. `str` and `parse` convert it to and from text."""
 
     log: bytes
     epoch: int
@@ -63,6 +65,13 @@ def encode_start(start: Start, flags: int) -> bytes:
         return struct.pack("<BB2xq16sI" if kind == 3 else "<BB2xQ16sI", kind, flags, value, log, epoch)
     except struct.error:
         raise ValueError(f"start {start!r} is out of range") from None
+
+
+def encode_position(position: Position) -> bytes:
+    try:
+        return struct.pack("<16sIQ", position.log, position.epoch, position.offset)
+    except struct.error:
+        raise ValueError(f"{position!r} is out of range") from None
 
 
 def encode_text(text: str, what: str, limit: int) -> bytes:
@@ -130,6 +139,11 @@ class Reader:
             raise ProtocolError(f"{self._what} has an invalid name", Code.MALFORMED) from None
         return name
 
+    def content(self) -> str | None:
+        content = self.counted("<B", _MAX_CONTENT)
+        self.require(not content or _CONTENT.fullmatch(content))
+        return content.decode() or None
+
     def parameters(self, *known: int) -> dict[int, bytes]:
         """Read the rest as parameters (spec/15-extending.md), and return the known ones."""
         found: dict[int, bytes] = {}
@@ -142,7 +156,7 @@ class Reader:
             elif number & 0x8000:
                 raise ProtocolError(f"unknown parameter {number:#x} in {self._what}", Code.UNKNOWN_CRITICAL)
         if (content := found.get(CONTENT)) is not None:
-            self.require(len(content) <= 96 and _CONTENT.fullmatch(content))
+            self.require(len(content) <= _MAX_CONTENT and _CONTENT.fullmatch(content))
         if (count := found.get(PARTITIONS)) is not None:
             self.require(len(count) == 2 and 1 <= int.from_bytes(count, "little") <= 1024)
         return found

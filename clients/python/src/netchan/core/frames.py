@@ -2,18 +2,22 @@
 
 import struct
 from enum import IntEnum
+from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
 from ..errors import Code, ProtocolError, Refused
+from .batch import Record, from_parts
 from .crc import crc32c
-from .fields import APPENDS, CONTENT, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
+from .fields import APPENDS, CONTENT, KEY_CONDITIONS, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
 
 PREFACE = b"\x89NCH\r\n\x1a\n"
 HEADER_SIZE = 16
 MAX_FRAME = 65_792
 MAX_HANDSHAKE_FRAME = 4096
 MAX_DATA = 65_536
+LOOKUP_PAGE = 60 * 1024
 IGNORABLE = 0x80
+_NO_PARTITION = 0xFFFF
 
 
 class Type(IntEnum):
@@ -25,6 +29,8 @@ class Type(IntEnum):
     PONG = 0x06
     GOAWAY = 0x07
     ERROR = 0x08
+    LOOKUP = 0x0E
+    LOOKUP_REPLY = 0x0F
     OPEN = 0x10
     OPENED = 0x11
     CREDIT = 0x12
@@ -64,8 +70,11 @@ class Type(IntEnum):
 
 # These sets include the types that this client has no use for.
 OF_CONNECTION = {*range(0x01, 0x0A), Type.SERVES}
-OF_STREAM = {Type.ERROR, *range(0x10, 0x1E), *range(0x20, 0x4C), Type.DIGEST}
+OF_STREAM = {Type.ERROR, *range(0x0E, 0x1E), *range(0x20, 0x4C), Type.DIGEST}
 OPENING = set(bytes.fromhex("10 20 26 27 28 2a 2c 2d 2f 30 32 34 36 38 39 3a 3b 3d 3f 41 42 43 44 46 47 48"))
+OPENING |= {Type.LOOKUP}
+ENDING = {Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY, Type.CURSORS_REPLY}
+ENDING |= {Type.LOOKUP_REPLY}
 
 
 class Welcome(NamedTuple):
@@ -132,6 +141,21 @@ class Watched(NamedTuple):
     channels: list[tuple[str, bytes]]  # a name and a log id
 
 
+class Found(NamedTuple):
+    record: Record
+    epoch: int
+    is_whole: bool  # otherwise the record is too large for a reply, and has only its offset and time
+
+
+class LookupReply(NamedTuple):
+    position: Position
+    is_first: bool
+    next: int | None
+    partition: int | None
+    content: str | None
+    records: list[Found]
+
+
 class Numbers(NamedTuple):
     """A frame that consists of integers, in the order of its table in the specification."""
 
@@ -143,7 +167,9 @@ class Serves(Numbers):
     """SERVES, whose values are the types."""
 
     channels: int
+    node: bytes
     appends: bool
+    key_conditions: bool
 
 
 Frame: TypeAlias = (
@@ -156,6 +182,7 @@ Frame: TypeAlias = (
     | CursorReply
     | Cursors
     | Watched
+    | LookupReply
     | Numbers
     | Refused
 )
@@ -234,6 +261,29 @@ def _read_cursor(reader: Reader) -> tuple[tuple[str, str], CursorReply]:
     return key, CursorReply(generation, [Position(*reader.unpack("<16sIQ")) for _ in range(count)])
 
 
+def _read_found(reader: Reader) -> Found:
+    offset, time, epoch, is_whole = reader.unpack("<QqI?")
+    key, headers, payload = (reader.counted("<H", LOOKUP_PAGE if is_whole else 0) for _ in range(3))
+    return Found(from_parts(offset, time, key, headers, payload), epoch, is_whole)
+
+
+def _read_page(reader: Reader) -> LookupReply:
+    position = Position(*reader.unpack("<16sIQ"))
+    following, is_first, partition = reader.unpack("<Q?H")
+    reader.require(partition < 1024 or partition == _NO_PARTITION)
+    content, (count,) = reader.content(), reader.unpack("<H")
+    reader.require(reader.left <= LOOKUP_PAGE, "is too long")
+    records = [_read_found(reader) for _ in range(count)]
+    offsets = [found.record.offset for found in records]
+    if following != NO_OFFSET:
+        reader.require(records)  # otherwise the pages might never end
+        offsets.append(following)
+    reader.require(all(earlier < later for earlier, later in pairwise([*offsets, position.offset])))
+    following = None if following == NO_OFFSET else following
+    partition = None if partition == _NO_PARTITION else partition
+    return LookupReply(position, is_first, following, partition, content, records)
+
+
 def _read(kind: int, reader: Reader) -> Frame:
     match kind:
         case Type.DATA:
@@ -254,8 +304,9 @@ def _read(kind: int, reader: Reader) -> Frame:
             return Auth(step, proof)
         case Type.SERVES:
             serves = Serves(kind, tuple(reader.counted("<B", 255)))
-            serves.channels, _node = reader.unpack("<I16s")
-            serves.appends = APPENDS in reader.parameters(APPENDS)
+            serves.channels, serves.node = reader.unpack("<I16s")
+            declared = reader.parameters(APPENDS, KEY_CONDITIONS)
+            serves.appends, serves.key_conditions = APPENDS in declared, KEY_CONDITIONS in declared
             return serves
         case Type.ERROR:
             code, retryable, offset = reader.unpack("<H?xQ")
@@ -292,4 +343,6 @@ def _read(kind: int, reader: Reader) -> Frame:
             complete, count = reader.unpack("<?H")
             reader.require(count <= 128)
             return Watched(complete, [(reader.channel(), reader.take(16)) for _ in range(count)])
+        case Type.LOOKUP_REPLY:
+            return _read_page(reader)
     raise ProtocolError(f"the node has sent frame {kind:#04x}, which nothing has asked for")

@@ -4,7 +4,7 @@ from collections import deque
 from itertools import takewhile
 from typing import NamedTuple
 
-from ..errors import Closed, Code, Conflict, ProtocolError, Refused, Uncertain
+from ..errors import Closed, Code, ProtocolError, Refused, Uncertain
 from . import batch
 from .append import Append
 from .connection import Connection
@@ -44,7 +44,7 @@ class SenderSession(Session):
         super().__init__()
         self._channel, self._producer = encode_channel(channel), producer
         self._opening = encode_opening(channel, producer, create, durability, settings or Settings(), json)
-        self._max_queue = max_queue
+        self._max_queue, self._sets_keys = max_queue, bool(settings and settings.keys)
         # Numbers of records: acknowledged <= _published <= queued.
         self.acknowledged = self._published = self.queued = 0
         # A record moves from _records to _unsent and on to _sent, where it stays until it is durable.
@@ -97,7 +97,7 @@ class SenderSession(Session):
         """Queue an append. Return false, and do nothing, if the queue is full."""
         if self.finished or self._closing:
             raise self.error or Closed("the sender is closed")
-        self._check_appends()
+        self._check_support(append)
         if self._batch_bytes >= self._max_queue or self._conditional:
             return False
         if self._records:
@@ -106,7 +106,7 @@ class SenderSession(Session):
         closed = _Batch(self.queued, self.queued + len(append.records), data, append)
         self.wake()
         self._batch_bytes += len(data)
-        self.queued, self._conditional = closed.end, None if append.if_next is None else append
+        self.queued, self._conditional = closed.end, append if append.has_condition else None
         self._unsent.append(closed)
         return True
 
@@ -123,9 +123,13 @@ class SenderSession(Session):
             self.finish()
         return super().transmit(now)
 
-    def _check_appends(self) -> None:
-        if self._connection and self._connection.ready and not self._connection.appends:
+    def _check_support(self, append: Append) -> None:
+        if not (self._connection and self._connection.ready):
+            return
+        if not self._connection.appends:
             raise Refused(Code.UNSUPPORTED, "the node does not support appends; upgrade it")
+        if append.keys_unchanged and not self._connection.key_conditions:
+            raise Refused(Code.UNSUPPORTED, "the node does not support conditions on keys; upgrade it")
 
     def _close_batch(self) -> None:
         first = self.queued - len(self._records)
@@ -141,6 +145,8 @@ class SenderSession(Session):
             self._batch_bytes -= len(self._sent.popleft().data)
 
     def _open(self, connection: Connection) -> Stream:
+        if self._sets_keys and not connection.declares(Type.LOOKUP):  # its own refusal only has a number
+            raise Refused(Code.UNSUPPORTED, "the node does not support the setting `keys`; upgrade it")
         return Stream(connection, Type.PUBLISH_OPEN, self._opening)
 
     def _write(self, stream: Stream, now: float) -> None:
@@ -150,7 +156,7 @@ class SenderSession(Session):
             self._sent.append(sent := self._unsent.popleft())
             if sent.append:
                 assert self._connection
-                self._check_appends()
+                self._check_support(sent.append)
                 self._connection.send(Type.APPEND, stream.number, sent.append.encode(sent.first))
                 if sent.end > self._published:
                     self._appends.append(sent)
@@ -245,7 +251,8 @@ class SenderSession(Session):
         self._batch_bytes -= len(last.data)
         self._withdrawn += last.end - last.first
         self.queued = self._published = last.first  # NC-APP-031
-        append.conflict, self._conditional = Conflict(offset), None
+        append.on_conflict(offset)
+        self._conditional = None
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
         match reply:

@@ -10,7 +10,7 @@ from .values import Duration, seconds
 Durability: TypeAlias = Literal["sync", "interval", "os"]
 DURABILITIES = {"sync": 0, "interval": 1, "os": 2, None: 255}
 _COMPRESSION, _UNSEALABLE, _MAX_AGE, _HOLD_CURSORS, _WHEN_FULL = 4, 5, 7, 14, 15
-_EXPIRE_IDLE = 17
+_EXPIRE_IDLE, _KEYS = 17, 19
 _COUNTS = {
     "keep_size": 8,
     "keep_records": 9,
@@ -23,6 +23,7 @@ _COUNTS = {
 _CHOICES = {
     "compression": (_COMPRESSION, ("none", "lz4", "zstd")),
     "when_full": (_WHEN_FULL, ("fail", "block", "trim-oldest")),
+    "keys": (_KEYS, ("none", "indexed", "latest")),
 }
 _QUEUE = 2**64 - 2
 
@@ -58,7 +59,9 @@ class Settings:
     unsealable: bool = False
     """Refuse to seal the channel."""
     expire_idle: Duration | None = None
-    """Delete the whole channel after this time without a record or a receiver."""
+    """Delete the whole channel after this time without a record, a receiver or a lookup."""
+    keys: Literal["none", "indexed", "latest"] | None = None
+    """Index the keys, for `Lookup` and `if_keys_unchanged`. "latest" also keeps only their newest records."""
 
     def __post_init__(self) -> None:
         if self.partitions is not None:

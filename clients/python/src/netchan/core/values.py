@@ -1,4 +1,4 @@
-"""The values that a program sends: JSON (spec/16-values.md), and records with a delay."""
+"""The values that a program sends: JSON (spec/16-values.md), deletions, and records with a delay."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -6,7 +6,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
 from typing import TypeAlias
 
-from .batch import Bytes, Headers, pairs
+from .batch import DELETED, MAX_KEY, Bytes, Headers, pairs, to_bytes
 
 # Anything but bytes and text needs the option `json`.
 Value: TypeAlias = Bytes | Mapping[str, object] | Sequence[object] | float | None
@@ -25,6 +25,17 @@ class NewRecord:
     key: Bytes | None = None
     headers: Headers = ()
     delay: Duration | None = None
+
+    @staticmethod
+    def deletion(key: Bytes) -> "NewRecord":
+        """Return a record that deletes `key`: lookups then find neither it nor the key's earlier records."""
+        return Deletion(b"", key=to_bytes(key, "the key", MAX_KEY), headers=((DELETED, b""),))
+
+
+class Deletion(NewRecord):
+    """It has no value, so its payload stays empty with `json` too."""
+
+    __slots__ = ()
 
 
 def to_json(value: Value) -> bytes:
