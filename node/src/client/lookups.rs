@@ -135,7 +135,14 @@ impl LookupSession {
     /// Keeps later connections to the log that has answered. The partitions of a channel have a log each, so those go by the name.
     fn keep_to(&self, reply: LookupReply) -> Result<LookupReply, Error> {
         if reply.partition == self.name.partition() {
-            self.chosen.set(ServedLog { node: self.peer, log: reply.position.log }, &self.name)?;
+            // A program that passes connections on has a new id in each run. A channel that was created again behind it would look like
+            // that of another node, and the handle would fail for good.
+            let is_relayed =
+                self.peer.is_temporary() || self.chosen.get().is_some_and(|log| log.node.is_temporary());
+            let kept = self.chosen.set(ServedLog { node: self.peer, log: reply.position.log }, &self.name);
+            if !is_relayed {
+                kept?;
+            }
         }
         Ok(reply)
     }
