@@ -135,11 +135,13 @@ fn choose(disk: &dyn Disk, older: &mut Meta, newer: Meta) -> Result<Option<Meta>
     remove_without_segments(disk, &dir).map(|()| None)
 }
 
-/// Removes the directory of a channel that was not completely created. Leaves it if it has any file beside the meta, which somebody may
-/// need.
+/// Removes the directory of a channel that was not completely created or removed. Leaves it if it has any file beside the meta and those
+/// of its index, which somebody may need.
 fn remove_without_segments(disk: &dyn Disk, dir: &str) -> Result<(), StoreError> {
     let names = disk.list(dir).map_err(failed("listing", dir))?;
-    if names.iter().all(|name| name == "meta" || name == "meta.tmp") {
+    if names.iter().all(|name| name == "meta" || name == "meta.tmp" || name.ends_with(".keys")) {
+        // A killed process may have removed the last segment without a sync. A power cut would bring it back, and its channel with it.
+        disk.sync_dir(dir).map_err(failed("syncing", dir))?;
         return remove_dir_all(disk, dir);
     }
     tracing::error!(dir, ?names, "ignoring a directory that is no channel and not empty");
