@@ -25,7 +25,7 @@
 //! | `bucket` | another simulation: stores that share a bucket |
 //! | `appends` | another simulation on the same host and network: atomic appends |
 //! | `runtime` | a `Runtime` on which whole nodes run |
-//! | `life` | another simulation, on that runtime: a small system of programs that use the public API; `life::cluster`: a cluster of them |
+//! | `life` | another simulation, on that runtime: a small system of programs that use the public API; `life::keys`: the same with keys; `life::cluster`: a cluster of them |
 #![forbid(unsafe_code)]
 
 pub mod appender;

@@ -12,8 +12,10 @@ netchan-sim --workers --seeds N | --seed N ...    the same for workers that shar
 netchan-sim --members --seeds N | --seed N ...    the same for members of a cluster
 netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
 netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
+netchan-sim --bucket-keys --seeds N | --seed N    the same for such stores with indexes of keys
 netchan-sim --appends --seeds N | --seed N ...    the same for atomic appends
 netchan-sim --life --seeds N | --seed N ...       the same for a small system of whole nodes
+netchan-sim --keys --seeds N | --seed N ...       the same for that system with lookups, transfers and the latest records of keys
 netchan-sim --cluster --seeds N | --seed N ...    the same for a cluster of whole nodes, whose channels are found by name
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
@@ -57,8 +59,10 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--members" => options.cluster = Some(members::run),
             "--collector" => options.cluster = Some(members::run_collector),
             "--bucket" => options.cluster = Some(bucket::run),
+            "--bucket-keys" => options.cluster = Some(bucket::run_with_keys),
             "--appends" => options.cluster = Some(appends::run),
             "--life" => options.cluster = Some(life::run),
+            "--keys" => options.cluster = Some(life::keys::run),
             "--cluster" => options.cluster = Some(life::cluster::run),
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),

@@ -10,8 +10,10 @@
 //! | `world` | time, requests on their way, and faults |
 //! | `oracle` | what was acknowledged, and whether a store has it |
 //! | `program` | what runs on a host |
+//! | `keys` | the keys of records and their lookups, in the runs that have them |
 
 mod history;
+mod keys;
 mod objects;
 mod oracle;
 mod program;
@@ -38,6 +40,7 @@ struct Simulation {
     world: Mutex<World>,
     oracle: Mutex<Oracle>,
     programs: Vec<Mutex<Program>>,
+    has_keys: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -73,7 +76,8 @@ impl Simulation {
             Err(error) => return Err(format!("restore: {error}")),
         }
         let store = Store::open(Arc::new(disk), world.store_options(1)).map_err(|error| error.to_string())?;
-        let found = oracle::read(&store).map_err(|error| format!("after a restore: {error}"))?;
+        let found =
+            oracle::read(&store, self.has_keys).map_err(|error| format!("after a restore: {error}"))?;
         let term = if is_complete { u64::MAX } else { 0 };
         lock(&self.oracle).check(&found, term).map_err(|violation| format!("after a restore: {violation}"))
     }
@@ -93,9 +97,23 @@ impl Simulation {
 /// Runs a seed. With `trace`, the report tells what happened.
 #[must_use]
 pub fn run(seed: u64, trace: bool) -> Report {
+    simulate(seed, trace, false)
+}
+
+/// Like [`run`], with indexes, and a channel that keeps the latest record of each key.
+#[must_use]
+pub fn run_with_keys(seed: u64, trace: bool) -> Report {
+    netchan_store::shrink_tables(true);
+    let report = simulate(seed, trace, true);
+    netchan_store::shrink_tables(false);
+    report
+}
+
+fn simulate(seed: u64, trace: bool, has_keys: bool) -> Report {
     let world = World::new(seed, trace);
     let programs = (0..world.hosts.len()).map(|host| Mutex::new(Program::new(host, seed))).collect();
-    let simulation = Arc::new(Simulation { world: Mutex::new(world), oracle: Mutex::default(), programs });
+    let simulation =
+        Arc::new(Simulation { world: Mutex::new(world), oracle: Mutex::default(), programs, has_keys });
     let violation = simulation.run().err();
     Report { violation, ..lock(&simulation.world).report.clone() }
 }

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 
 use netchan_proto::batch::{Batch, BatchHeader};
-use netchan_proto::{ChannelName, Epoch, LogId, Offset};
+use netchan_proto::{ChannelName, Epoch, Keys, LogId, Offset, Record};
 use netchan_store::{Log, MIN_SEGMENT_BYTES, Store};
+
+use super::keys;
 
 pub(super) const CHANNELS: [&str; 3] = ["a", "b", "c"];
 
@@ -28,6 +30,14 @@ pub(super) struct Found {
     values: Vec<u64>,
     position: Offset,
     is_sealed: bool,
+    is_latest: bool,
+    wrong_answer: Option<String>,
+}
+
+impl Found {
+    pub(super) fn is_cleaned(&self) -> bool {
+        self.is_latest && self.first > Offset::ZERO
+    }
 }
 
 fn number(bytes: &[u8]) -> u64 {
@@ -35,7 +45,7 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 /// Reads all channels of a store.
-pub(super) fn read(store: &Store) -> Result<BTreeMap<LogId, Found>, Box<dyn Error>> {
+pub(super) fn read(store: &Store, has_keys: bool) -> Result<BTreeMap<LogId, Found>, Box<dyn Error>> {
     let mut found = BTreeMap::new();
     for name in CHANNELS {
         if let Some(log) = store.open_existing(&ChannelName::new(name)?)? {
@@ -43,32 +53,31 @@ pub(super) fn read(store: &Store) -> Result<BTreeMap<LogId, Found>, Box<dyn Erro
                 return Err(format!("{log:?} has lost its settings").into());
             }
             let position = Offset(number(&store.state().get(&log.id().0).unwrap_or_default()));
+            let wrong_answer = if has_keys { keys::wrong_answer(&log)? } else { None };
+            let (first, is_latest) = (log.first(), log.keys() == Keys::Latest);
+            let values = records(&log)?.iter().map(|record| number(&record.payload)).collect();
             found.insert(
                 log.id(),
-                Found { first: log.first(), values: values(&log)?, position, is_sealed: log.is_sealed() },
+                Found { first, values, position, is_sealed: log.is_sealed(), is_latest, wrong_answer },
             );
         }
     }
     Ok(found)
 }
 
-fn values(log: &Log) -> Result<Vec<u64>, Box<dyn Error>> {
-    let (mut values, mut next) = (Vec::new(), log.first());
+pub(super) fn records(log: &Log) -> Result<Vec<Record>, Box<dyn Error>> {
+    let (mut records, mut next) = (Vec::new(), log.first());
     while next < log.visible() {
         let mut read = log.read(next, 16 << 10)?;
         while let Some(header) = read.bytes.first_chunk() {
             let header = BatchHeader::decode(header, &log.id().0)?;
             for record in Batch::verify_body(header, read.bytes.split_to(header.stored_len()))?.records() {
-                values.extend(
-                    Some(record?)
-                        .filter(|record| record.offset >= next)
-                        .map(|record| number(&record.payload)),
-                );
+                records.extend(Some(record?).filter(|record| record.offset >= next));
             }
         }
         next = read.next;
     }
-    Ok(values)
+    Ok(records)
 }
 
 #[derive(Default)]
@@ -79,6 +88,8 @@ pub(super) struct Oracle {
     pub(super) maybe_deleted: BTreeSet<LogId>,
     maybe_truncated: BTreeMap<LogId, Offset>,
     seen: BTreeMap<(LogId, Epoch, Offset), u64>,
+    /// The offset at which each value with a key was appended. A move gives it another one.
+    pub(super) appended: BTreeMap<(LogId, u64), Offset>,
 }
 
 impl Oracle {
@@ -99,10 +110,22 @@ impl Oracle {
         }
     }
 
+    /// Returns true if the key of a record has this value or a later one, or has none since this or a later record has deleted it.
+    fn is_current_or_replaced(&self, id: LogId, log: &Found, at: Offset, value: u64) -> bool {
+        let has_key = |other: u64| keys::key_of(other) == keys::key_of(value);
+        match log.values.iter().rfind(|other| has_key(**other)) {
+            Some(newest) => self.appended.get(&(id, *newest)).is_some_and(|offset| *offset >= at),
+            None => self.appended.range((id, 0)..=(id, u64::MAX)).any(|((_, other), offset)| {
+                has_key(*other) && keys::is_deletion(*other) && (at..log.first).contains(offset)
+            }),
+        }
+    }
+
     /// Checks that a store is consistent, and has what was acknowledged before `term`.
     pub(super) fn check(&self, logs: &BTreeMap<LogId, Found>, term: u64) -> Result<(), String> {
         for (id, log) in logs {
-            if log.first > self.maybe_truncated.get(id).copied().unwrap_or_default() {
+            log.wrong_answer.clone().map_or(Ok(()), Err)?;
+            if !log.is_latest && log.first > self.maybe_truncated.get(id).copied().unwrap_or_default() {
                 return Err(format!("{id} has lost its records before {}", log.first));
             }
             if log.position > log.first.plus(log.values.len() as u64) {
@@ -112,6 +135,11 @@ impl Oracle {
         for &(by, id, fact) in self.facts.iter().filter(|(by, ..)| *by < term) {
             let holds = logs.get(&id).map_or(self.maybe_deleted.contains(&id), |log| match fact {
                 Fact::Exists => true,
+                Fact::Record(at, value)
+                    if log.is_latest && !self.is_current_or_replaced(id, log, at, value) =>
+                {
+                    false
+                }
                 Fact::Record(at, value) => {
                     at < log.first || log.values.get((at.0 - log.first.0) as usize) == Some(&value)
                 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use netchan_proto::{ChannelName, Durability, Offset, RecordRef};
+use netchan_proto::{AsRecord, ChannelName, Durability, Keys, Offset, RecordRef, Settings};
 use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, Replica, mend};
 use netchan_store::{Clock, Log, LogError, LogOptions, MIN_SEGMENT_BYTES, Retention, Store, StoreError};
 
-use super::oracle::{self, CHANNELS, Fact};
-use super::{Simulation, lock};
+use super::oracle::{self, CHANNELS, Fact, Found};
+use super::{Simulation, keys, lock};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -131,7 +131,18 @@ impl Program {
     }
 
     fn check(&mut self, simulation: &Simulation, store: Store, term: u64) -> Outcome {
-        let found = oracle::read(&store)?;
+        let has_evicted = self.replica.as_ref().is_some_and(|replica| replica.status().evicted_bytes > 0);
+        let found = oracle::read(&store, simulation.has_keys)?;
+        if simulation.has_keys {
+            let mut world = lock(&simulation.world);
+            world.note(
+                self.host,
+                if has_evicted { "lookups beside evicted segments" } else { "other lookups" },
+            );
+            if found.values().any(Found::is_cleaned) {
+                world.note(self.host, "checks after cleanings");
+            }
+        }
         (self.store, self.term) = (Some(store), term);
         // Not as an error of this call, which the end of the replica would excuse.
         if let Err(violation) = lock(&simulation.oracle).check(&found, term) {
@@ -164,6 +175,9 @@ impl Program {
                 false => self.sent.push((log, at, value)),
             }
         }
+        if simulation.has_keys && self.random.u8(..100) == 0 {
+            self.check(simulation, store.clone(), self.term)?;
+        }
         let is_last = !lock(&simulation.world).has_faults();
         if self.random.u32(..if is_last || self.replica.is_none() { 50 } else { 500 }) == 0 {
             self.check(simulation, store.clone(), self.term)?;
@@ -192,7 +206,15 @@ impl Program {
                 retention,
                 ..LogOptions::default()
             };
-            self.acknowledge(simulation, &store.create_or_open(&name, &options)?, Fact::Exists);
+            let log = match keys::mode_of(name.as_str()) {
+                _ if !simulation.has_keys => store.create_or_open(&name, &options)?,
+                Keys::Latest => {
+                    let options = LogOptions { segment_bytes: MIN_SEGMENT_BYTES, ..LogOptions::default() };
+                    store.create_or_open(&name, &Settings::default().keys(Keys::Latest).apply_to(&options))?
+                }
+                mode => store.create_expiring(&name, &options, &Settings::default().keys(mode))?,
+            };
+            self.acknowledge(simulation, &log, Fact::Exists);
             return Ok(());
         };
         let fact = match self.random.u8(..if log.is_sealed() { 12 } else { 100 }) {
@@ -201,6 +223,11 @@ impl Program {
                 store.delete(&name).map(|()| Fact::Deleted)?
             }
             1 => log.seal().map(|_| Fact::Sealed)?,
+            2..=4 if log.keys() == Keys::Latest => return Ok(()),
+            12..=15 if simulation.has_keys && keys::mode_of(name.as_str()) == Keys::None => {
+                let mode = if log.keys() == Keys::None { Keys::Indexed } else { Keys::None };
+                return Ok(store.change_keys(&name, mode)?);
+            }
             2..=4 => {
                 let before = Offset(self.random.u64(..=log.durable().0));
                 lock(&simulation.oracle).may_truncate(log.id(), before);
@@ -215,18 +242,30 @@ impl Program {
                 store.state().put(&log.id().0, &at.0.to_le_bytes()).map(|()| Fact::Position(at))?
             }
             _ => {
-                let value = self.random.u64(..);
-                let mut payload = value.to_le_bytes().to_vec();
-                payload.resize(8 << self.random.u8(..9), 0);
-                let at = log.append(&RecordRef { payload: &payload, key: None, headers: &[] })?;
-                if log.settings()?.options.retention.max_bytes.is_some() {
-                    lock(&simulation.oracle).may_truncate(log.id(), at);
-                }
-                self.sent.push((log, at, value));
-                return Ok(());
+                // A log has to outgrow a few segments before it is cleaned.
+                let count = if simulation.has_keys { self.random.u8(1..6) } else { 1 };
+                return (0..count).try_for_each(|_| self.append(simulation, &log));
             }
         };
         self.acknowledge(simulation, &log, fact);
+        Ok(())
+    }
+
+    fn append(&mut self, simulation: &Simulation, log: &Log) -> Outcome {
+        let value = self.random.u64(..);
+        let mut payload = value.to_le_bytes().to_vec();
+        payload.resize(8 << self.random.u8(..9), 0);
+        let at = if simulation.has_keys {
+            let at = log.append(&keys::record_of(value, payload).as_record())?;
+            lock(&simulation.oracle).appended.insert((log.id(), value), at);
+            at
+        } else {
+            log.append(&RecordRef { payload: &payload, key: None, headers: &[] })?
+        };
+        if log.settings()?.options.retention.max_bytes.is_some() {
+            lock(&simulation.oracle).may_truncate(log.id(), at);
+        }
+        self.sent.push((log.clone(), at, value));
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_proto::{Compression, Durability, Retention, Settings, WhenFull};
+use netchan_proto::{Compression, Durability, Keys, Retention, Settings, WhenFull};
 
 use super::plan::{DEVICE, Focus, HUB};
 use super::{DAY, SECOND};
@@ -25,15 +25,20 @@ pub(super) enum Family {
     Logs,
     /// Their copies on the hub.
     Copies,
+    Accounts,
+    /// It keeps the latest record of each key.
+    Prices,
 }
 
 impl Family {
-    pub(super) const ALL: [Family; 6] =
+    /// Those of a life without keys.
+    pub(super) const PLAIN: [Family; 6] =
         [Family::Events, Family::Derived, Family::Jobs, Family::Rooms, Family::Logs, Family::Copies];
 
     pub(super) fn of(name: &str) -> Family {
         let has_name = |family: &Family| family.pattern().split('/').next() == name.split('/').next();
-        Family::ALL.into_iter().find(has_name).unwrap_or_else(|| panic!("no role creates {name}"))
+        let mut all = Family::PLAIN.into_iter().chain([Family::Accounts, Family::Prices]);
+        all.find(has_name).unwrap_or_else(|| panic!("no role creates {name}"))
     }
 
     pub(super) fn pattern(self) -> &'static str {
@@ -44,6 +49,8 @@ impl Family {
             Family::Rooms => "rooms/*",
             Family::Logs => "logs/**",
             Family::Copies => "hosts/**",
+            Family::Accounts => "accounts",
+            Family::Prices => "prices",
         }
     }
 
@@ -79,6 +86,7 @@ pub(super) struct Limits {
     pub(super) idle: Option<Duration>,
     /// The time from the request to the date at which the channel expires.
     pub(super) lifetime: Option<Duration>,
+    pub(super) keys: Option<Keys>,
 }
 
 impl Setup {
@@ -96,6 +104,18 @@ impl Setup {
         Setup { giver, fixed: fixed.unsealable(rng.percent(30)), first, second: Limits::any(family, rng) }
     }
 
+    /// Settings with which a channel keeps the latest record of each key. They allow no limit but the hold for cursors.
+    pub(super) fn latest(family: Family, rng: &mut Rng) -> Setup {
+        let [first, second] = [(); 2].map(|()| {
+            let limits = Limits::any(family, rng);
+            let (hold_cursors, when_full) =
+                (limits.retention.hold_cursors, rng.pick(&[WhenFull::Fail, WhenFull::Block]));
+            let retention = Retention { hold_cursors, when_full, ..Retention::default() };
+            Limits { retention, keys: Some(Keys::Latest), ..limits }
+        });
+        Setup { giver: Giver::Creator, fixed: Settings::default().segment_bytes(8 << 10), first, second }
+    }
+
     /// Settings with which the family stops growing.
     pub(super) fn steady(family: Family) -> Setup {
         let hold_cursors = if family == Family::Jobs { Retention::QUEUE } else { Some(128 << 10) };
@@ -104,12 +124,13 @@ impl Setup {
             compression: Compression::None,
             idle: matches!(family, Family::Rooms | Family::Copies).then_some(SHORT_IDLE),
             lifetime: None,
+            keys: None,
         };
         Setup { giver: Giver::Node, fixed: Settings::default(), first: limits, second: limits }
     }
 
     pub(super) fn focus_on(&mut self, focus: Focus) {
-        let Limits { retention, compression, idle, lifetime } = &mut self.first;
+        let Limits { retention, compression, idle, lifetime, .. } = &mut self.first;
         *lifetime = None;
         match focus {
             Focus::PowerCut => self.fixed = self.fixed.clone().durability(Durability::Os),
@@ -172,12 +193,14 @@ impl Limits {
                 .unwrap_or(Compression::None),
             idle: maybe(rng, 45, &[SHORT_IDLE, SHORT_IDLE, 7 * DAY]),
             lifetime: maybe(rng, 20, &[40 * SECOND, 10 * DAY]),
+            keys: None,
         }
     }
 
     pub(super) fn added_to(&self, settings: Settings) -> Settings {
         let settings =
             settings.retention(self.retention).compression(self.compression).expire_idle(self.idle);
+        let settings = self.keys.into_iter().fold(settings, Settings::keys);
         let date = self.lifetime.map(|time| wall_time().plus_nanos(time.as_nanos() as i64));
         if date.is_some() { settings.expire_at(date) } else { settings }
     }

@@ -19,8 +19,10 @@ impl Life {
     /// Returns when all faults have ended, and all programs run.
     pub(super) async fn cause_faults(self: &Arc<Self>) {
         let mut under_way: Vec<(Fault, Task)> = Vec::new();
-        for _ in 0..random(|rng| rng.among(4..=24)) {
-            pause(30 * SECOND).await;
+        // A life with keys is shorter, so that a campaign can have many more seeds.
+        let (most, interval) = if self.plan.keys.is_some() { (14, 20 * SECOND) } else { (24, 30 * SECOND) };
+        for _ in 0..random(|rng| rng.among(4..=most)) {
+            pause(interval).await;
             let fault = random(|rng| rng.pick(&self.plan.faults));
             under_way.retain(|(_, task)| !task.is_finished());
             match fault {
@@ -45,7 +47,7 @@ impl Life {
     async fn cause(self: Arc<Self>, fault: Fault) {
         let program = random(|rng| rng.pick(&Program::ALL));
         let machine = random(|rng| match fault {
-            Fault::Restore | Fault::FullDisk => rng.pick(&[HUB, HUB, DEVICE]),
+            Fault::Restore | Fault::FullDisk | Fault::Maintenance => rng.pick(&[HUB, HUB, DEVICE]),
             Fault::Cut | Fault::Outage | Fault::SlowLink => rng.pick(&[DEVICE, APPS[0], APPS[1]]),
             _ => program.machine(),
         });
@@ -82,6 +84,10 @@ impl Life {
                 machine.set_bandwidth(None);
             }
             Fault::Silence => self.fall_silent().await,
+            Fault::Maintenance => {
+                let programs = Program::ALL.into_iter().filter(|program| program.machine() == machine);
+                join_all(programs.map(|program| self.restart(program, time))).await;
+            }
         }
         note(&format!("FAULT {fault:?} on {machine:?} has ended"));
         self.ledger().end_span(span);
@@ -119,6 +125,7 @@ impl Life {
         downtime: Duration,
     ) {
         note(&format!("{machine:?} loses its power"));
+        self.archive_index_files(machine);
         machine.reboot_with(disk);
         self.ledger().rebooted(machine, copied);
         let mut programs = Program::ALL.to_vec();

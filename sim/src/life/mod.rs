@@ -16,6 +16,7 @@
 //! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files |
 //! | `coverage` | the options, settings and removals that a run has tried |
 //! | `known` | findings that are not mended yet |
+//! | `keys` | the same life with indexes, transfers, and a channel that keeps the latest record of each key |
 //! | `cluster` | another life with the same tools: members of a cluster, and programs that find their channels by name |
 
 pub mod cluster;
@@ -23,6 +24,7 @@ mod coverage;
 mod families;
 mod faults;
 mod growth;
+pub mod keys;
 mod known;
 mod ledger;
 mod plan;
@@ -77,6 +79,7 @@ struct Life {
     running: Mutex<BTreeMap<Program, Process>>,
     /// The readers' own databases, which no fault harms.
     saved: Mutex<BTreeMap<Flow, Saved>>,
+    index_files: Mutex<keys::Archive>,
     phase: Mutex<Phase>,
     /// Readers that only visit a pattern stay away until then.
     no_visits_until: Mutex<Instant>,
@@ -97,19 +100,36 @@ pub struct Outcome {
 
 /// Runs a seed. With `prints`, its events are printed, and the report's trace has their hash.
 pub fn run(seed: u64, prints: bool) -> Report {
-    let Outcome { mut report, hash, .. } = outcome(seed, prints);
+    report_of(outcome(seed, prints), prints)
+}
+
+fn report_of(Outcome { mut report, hash, .. }: Outcome, prints: bool) -> Report {
     report.trace.extend(prints.then(|| format!("hash {hash:016x}")));
     report
 }
 
 /// Like [`run`], with more details.
 pub fn outcome(seed: u64, prints: bool) -> Outcome {
-    let (coverage, running, saved, no_visits_until, is_silent) = Default::default();
+    live(Plan::new(seed), seed, prints)
+}
+
+fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
+    let (coverage, running, saved, index_files, no_visits_until, is_silent) = Default::default();
     let hub_dir = tempfile::tempdir().expect("there is a directory for temporary files");
-    let plan = Arc::new(Plan::new(seed));
+    let plan = Arc::new(plan);
     let (ledger, phase) = (Mutex::new(Ledger::new(Arc::clone(&plan))), Mutex::new(Phase::Faults));
-    let life =
-        Arc::new(Life { plan, hub_dir, ledger, coverage, running, saved, phase, no_visits_until, is_silent });
+    let life = Arc::new(Life {
+        plan,
+        hub_dir,
+        ledger,
+        coverage,
+        running,
+        saved,
+        index_files,
+        phase,
+        no_visits_until,
+        is_silent,
+    });
     netchan_store::shrink_tables(true);
     let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live())));
     netchan_store::shrink_tables(false);
@@ -156,8 +176,8 @@ impl Life {
 
         self.enter(Phase::Healed);
         let healed = now();
-        let senders = || self.plan.roles.iter().map(|(role, _)| *role).filter(|role| role.sends());
-        self.expect(|ledger| senders().find_map(|role| ledger.stuck_sender(role, healed))).await;
+        let roles = || self.plan.roles.iter().map(|(role, _)| *role).filter(|role| role.must_progress());
+        self.expect(|ledger| roles().find_map(|role| ledger.stuck_role(role, healed))).await;
         if self.plan.checks_growth && !self.ledger().has_finding() {
             self.check_growth().await;
         }
@@ -166,7 +186,11 @@ impl Life {
             lock(&self.saved).iter().find_map(|(flow, saved)| ledger.wrong_view(*flow, &saved.view))
         };
         self.expect(|ledger| ledger.missing().or_else(|| wrong_view(ledger))).await;
-        if self.ledger().unexpired(true).is_some() && !self.ledger().has_finding() {
+        if let Some(keys) = self.plan.keys {
+            self.audit(keys).await;
+        }
+        let is_abandoned = self.plan.keys.is_none_or(|keys| keys.is_abandoned);
+        if is_abandoned && self.ledger().unexpired(true).is_some() && !self.ledger().has_finding() {
             self.abandon().await;
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::SECOND;
 use super::families::{Family, Setup};
+use super::keys::KeyPlan;
 use crate::rng::Rng;
 use crate::runtime::Machine;
 
@@ -26,10 +27,12 @@ pub(super) enum Fault {
     SlowLink,
     /// Nothing is sent for weeks, during which programs are stopped or suspended, or for minutes while they run.
     Silence,
+    /// All programs of a machine stop at once, so that the files of its indexes can be spoiled.
+    Maintenance,
 }
 
 impl Fault {
-    const OTHERS: [Fault; 8] = {
+    pub(super) const OTHERS: [Fault; 8] = {
         use Fault::*;
         [Kill, PowerCut, Restore, FullDisk, Cut, Outage, SlowLink, Silence]
     };
@@ -45,6 +48,7 @@ impl Fault {
             Fault::Outage => "outages",
             Fault::SlowLink => "slow links",
             Fault::Silence => "silences",
+            Fault::Maintenance => "maintenances",
         }
     }
 }
@@ -86,10 +90,13 @@ pub(super) enum Flow {
     Rooms,
     Push,
     Hosts,
+    /// Its receiver keeps a map of the keys.
+    Prices,
 }
 
 impl Flow {
-    const ALL: [Flow; 7] =
+    /// Those of a life without keys.
+    const PLAIN: [Flow; 7] =
         [Flow::Events, Flow::Stage, Flow::Derived, Flow::Jobs, Flow::Rooms, Flow::Push, Flow::Hosts];
 
     pub(super) fn source(self) -> Family {
@@ -100,6 +107,7 @@ impl Flow {
             Flow::Rooms => Family::Rooms,
             Flow::Push => Family::Logs,
             Flow::Hosts => Family::Copies,
+            Flow::Prices => Family::Prices,
         }
     }
 
@@ -138,7 +146,7 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    fn any(rng: &mut Rng) -> Reading {
+    pub(super) fn any(rng: &mut Rng) -> Reading {
         let has_cursor = rng.percent(80);
         Reading {
             follows: rng.percent(55),
@@ -169,11 +177,18 @@ pub(super) enum Role {
     Operator(Machine),
     /// Takes the directory or the port once it is free, as `netchan serve` does.
     Hold,
+    /// Looks keys up in the channels of a machine.
+    Searcher(Machine),
+    /// Moves amounts between accounts.
+    Teller,
 }
 
 impl Role {
-    pub(super) fn sends(self) -> bool {
-        matches!(self, Role::Sender(..) | Role::OneOffs(_) | Role::Rooms(_))
+    pub(super) fn must_progress(self) -> bool {
+        matches!(
+            self,
+            Role::Sender(..) | Role::OneOffs(_) | Role::Rooms(_) | Role::Searcher(_) | Role::Teller
+        )
     }
 
     pub(super) fn flow(self) -> Option<Flow> {
@@ -192,7 +207,8 @@ impl Role {
             Role::Sender(name, _) | Role::OneOffs(name) | Role::Rooms(name) | Role::Guests(name) => {
                 Family::of(name) == family
             }
-            Role::Operator(machine) => family.machine() == machine,
+            Role::Operator(machine) | Role::Searcher(machine) => family.machine() == machine,
+            Role::Teller => family == Family::Accounts,
             _ => {
                 self.flow().is_some_and(|flow| flow.source() == family || flow.destination() == Some(family))
             }
@@ -214,6 +230,7 @@ pub(super) enum Order {
     Truncate,
     Delete,
     DeleteGuestCursors,
+    SwitchIndex,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -263,12 +280,16 @@ pub(super) struct Plan {
     /// The server gets its data directory back from the programs that borrow it.
     pub(super) has_standby: bool,
     pub(super) checks_growth: bool,
+    pub(super) keys: Option<KeyPlan>,
 }
 
 impl Plan {
     pub(super) fn new(seed: u64) -> Plan {
+        Plan::draw(seed, seed % GROWTH_EVERY == 99) // the first hundred seeds run in CI
+    }
+
+    pub(super) fn draw(seed: u64, checks_growth: bool) -> Plan {
         let mut rng = Rng::new(!seed);
-        let checks_growth = seed % GROWTH_EVERY == 99; // the first hundred seeds run in CI
         let share = rng.pick(&[0, 20, 40, 70]);
         let mut faults = vec![Fault::Restart];
         faults.extend(Fault::OTHERS.into_iter().filter(|_| rng.percent(share)));
@@ -278,8 +299,8 @@ impl Plan {
             roles: draw_roles(&mut rng, checks_growth || Focus::of(seed).is_some()),
             faults,
             orders: orders.into_iter().filter(|_| rng.percent(50)).collect(),
-            families: Family::ALL.map(|family| (family, Setup::any(family, &mut rng))).into(),
-            readings: Flow::ALL.map(|flow| (flow, Reading::any(&mut rng))).into(),
+            families: Family::PLAIN.map(|family| (family, Setup::any(family, &mut rng))).into(),
+            readings: Flow::PLAIN.map(|flow| (flow, Reading::any(&mut rng))).into(),
             far: rng.percent(25).then_some(far),
             stage_takes: rng.pick(&[1, 3, 100]),
             reuses_names: rng.percent(80),
@@ -289,6 +310,7 @@ impl Plan {
             has_token: rng.percent(20),
             has_standby: rng.percent(60),
             checks_growth,
+            keys: None,
         };
         if checks_growth {
             plan.make_steady();
@@ -313,7 +335,7 @@ impl Plan {
 
     /// Gives every channel a bound, and every room a new name.
     fn make_steady(&mut self) {
-        self.families = Family::ALL.map(|family| (family, Setup::steady(family))).into();
+        self.families = Family::PLAIN.map(|family| (family, Setup::steady(family))).into();
         for (flow, reading) in &mut self.readings {
             (reading.follows, reading.has_cursor) = (*flow != Flow::Hosts, true);
         }
@@ -326,7 +348,7 @@ impl Plan {
     /// The flows that read this family.
     pub(super) fn flows_from(&self, family: Family) -> impl Iterator<Item = Flow> {
         let is_played = |flow: &Flow| self.roles.iter().any(|(role, _)| role.flow() == Some(*flow));
-        Flow::ALL.into_iter().filter(move |flow| flow.source() == family).filter(is_played)
+        self.readings.keys().copied().filter(move |flow| flow.source() == family).filter(is_played)
     }
 
     /// Returns true if the stage passes this record on.
@@ -335,7 +357,7 @@ impl Plan {
     }
 }
 
-fn draw_roles(rng: &mut Rng, takes_all: bool) -> Vec<(Role, Program)> {
+pub(super) fn draw_roles(rng: &mut Rng, takes_all: bool) -> Vec<(Role, Program)> {
     let busy = |channel| Role::Sender(channel, 4 * SECOND);
     let device = [
         busy("logs/a"),

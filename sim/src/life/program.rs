@@ -36,6 +36,7 @@ impl Life {
         if program == Program::Neighbour && self.phase() >= Phase::Abandoned {
             return;
         }
+        self.spoil_index_files(program.machine());
         let process = program.machine().start(Arc::clone(self).main(program));
         lock(&self.running).insert(program, process);
     }

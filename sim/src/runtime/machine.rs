@@ -93,6 +93,14 @@ impl Machine {
         })
     }
 
+    /// Returns true if the process that has opened the data directory last still runs.
+    pub fn has_holder(self) -> bool {
+        with(|world| {
+            let Machines { holders, running, .. } = &world.machines;
+            holders.get(&self).is_some_and(|holder| running.contains_key(holder))
+        })
+    }
+
     /// Opens a store on a copy of the disk, as it would be after a kill.
     pub fn copy_of_store(self) -> Store {
         let (disk, clock) = (self.disk().fork(0), with(|world| Arc::clone(&world.clock)));

@@ -6,7 +6,7 @@ use super::Ledger;
 use super::logs::Place;
 use super::removals::Removal;
 use crate::life::families::Family;
-use crate::runtime::note;
+use crate::runtime::{note, now};
 
 /// The promise that a sender has got for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub(super) struct Sent {
     /// The payload is the id, so many times.
     words: usize,
     pub(super) ack: Option<Ack>,
+    /// The time of its first acknowledgement.
+    pub(super) acknowledged: Option<Instant>,
     pub(super) places: Vec<usize>,
 }
 
@@ -46,6 +48,7 @@ impl Ledger {
             sender,
             words,
             ack: None,
+            acknowledged: None,
             places: Vec::new(),
         });
         (id, format!("{id} ").repeat(words))
@@ -63,6 +66,7 @@ impl Ledger {
     pub(in crate::life) fn acknowledge(&mut self, id: usize, ack: Ack) {
         note(&format!("#{id} is acknowledged as {ack:?}"));
         self.sent[id].ack = Some(ack);
+        self.sent[id].acknowledged.get_or_insert(now());
         self.report.count("acknowledged records");
     }
 

@@ -1,15 +1,17 @@
 //! Finds a cause for each error that reports no loss, and for each shutdown that leaves something.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use netchan_node::driver::ShutdownReport;
 use netchan_node::{Error, ErrorCause, ErrorKind};
-use netchan_proto::Instant;
+use netchan_proto::{Instant, Keys};
 
 use super::logs::History;
 use super::{Cause, Ledger, Span, before_aftermath};
 use crate::life::families::Family;
 use crate::life::plan::{Fault, HUB, Order, Program, Role};
+use crate::life::program::SHUTDOWN_TIME;
 use crate::runtime::{note, now};
 
 impl Ledger {
@@ -108,6 +110,12 @@ impl Ledger {
             {
                 true
             }
+            // Jobs may wait for a full channel until a shutdown's deadline. `stopped` judges whether that may leave something.
+            ErrorKind::JobLost => self.spans.iter().any(|span| {
+                span.cause == Cause::Stopped(program)
+                    && span.to >= now()
+                    && now().since(span.from) >= SHUTDOWN_TIME
+            }),
             ErrorKind::Closed => is_operator && was_deleted,
             ErrorKind::NoChannel => {
                 was_deleted
@@ -133,6 +141,13 @@ impl Ledger {
                     || (is_operator && was_deleted)
                     || after(Fault::Restore)
             }
+            ErrorKind::NoIndex => logs().any(|log| {
+                log.gone.is_none_or(|(at, _)| at >= since)
+                    && log
+                        .keys
+                        .since(since.max(log.created.plus(Duration::from_nanos(1))))
+                        .any(|keys| keys == Keys::None)
+            }),
             ErrorKind::Superseded => after(Fault::Restore),
             _ => false,
         }

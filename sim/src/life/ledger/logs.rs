@@ -6,9 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netchan_proto::batch::Batch;
 use netchan_proto::settings::Setting;
-use netchan_proto::{ChannelName, Instant, LogId, LogOptions, Record, Settings, Timestamp, WhenFull};
+use netchan_proto::{
+    ChannelName, Epoch, Instant, Keys, LogId, LogOptions, Record, Settings, Timestamp, WhenFull,
+};
 use netchan_store::{Log, Store};
 
+use super::answers::Timeline;
+use super::cleaning::is_moved;
 use super::removals::Removal;
 use super::{Cause, Ledger};
 use crate::life::families::{Family, Giver};
@@ -17,7 +21,7 @@ use crate::process_disk::Changes;
 use crate::runtime::{Machine, note, now};
 
 /// The size of a segment without records.
-const HEAD: u64 = 4096;
+pub(super) const HEAD: u64 = 4096;
 
 /// A record in a log. A record has several places if it was copied, or lost and sent again.
 pub(super) struct Place {
@@ -25,6 +29,10 @@ pub(super) struct Place {
     pub(super) log: usize,
     pub(super) offset: u64,
     pub(super) time: Timestamp,
+    pub(super) epoch: Epoch,
+    pub(super) record: Record,
+    /// The place that its log had before it. That stays so after a roll-back.
+    pub(super) previous: Option<usize>,
     pub(super) written: Instant,
     /// The bytes of the batch and of the segment's head that begin with it.
     pub(super) bytes: u64,
@@ -38,7 +46,7 @@ pub(super) struct History {
     pub(super) name: ChannelName,
     pub(super) id: LogId,
     pub(super) family: Family,
-    directory: String,
+    pub(super) directory: String,
     /// The file of the last batch.
     segment: Arc<str>,
     pub(super) created: Instant,
@@ -48,6 +56,7 @@ pub(super) struct History {
     /// The place at each offset, also of removed records.
     pub(super) places: Vec<usize>,
     pub(super) first: u64,
+    pub(super) firsts: Timeline<u64>,
     /// The highest first offset and the highest end that it has had, before restores and roll-backs.
     pub(super) highest: (u64, u64),
     pub(super) rolled_back: Option<Instant>,
@@ -58,7 +67,14 @@ pub(super) struct History {
     bytes: u64,
     /// The last time at which it was close to its ceiling.
     pub(super) was_full: Option<Instant>,
-    settings_seen: BTreeSet<Setting>,
+    pub(super) keys: Timeline<Keys>,
+    /// The time at which the last lookup began that it has answered.
+    pub(super) looked_up: Option<Instant>,
+    /// A file of its index was spoiled.
+    pub(super) is_spoiled: bool,
+    /// The most bytes that the current values of its keys have had.
+    pub(super) most_live: u64,
+    pub(super) settings_seen: BTreeSet<Setting>,
     pub(super) removals_seen: BTreeSet<Removal>,
 }
 
@@ -69,6 +85,7 @@ impl History {
 
     fn begin_at(&mut self, first: u64) {
         (self.first, self.highest.0) = (first, self.highest.0.max(first));
+        self.firsts.set(first);
     }
 
     fn is_on(&self, machine: Machine) -> bool {
@@ -101,6 +118,7 @@ impl Ledger {
         }
         if copy.is_some() {
             self.find_roll_backs(machine, store, Removal::Kill);
+            self.check_values();
         }
     }
 
@@ -114,6 +132,7 @@ impl Ledger {
         }
         self.find_roll_backs(machine, &store, cause);
         self.look(machine, &store, &listed, &[], Some(cause));
+        self.check_values();
     }
 
     /// Returns the logs of a store, and begins the histories of new ones.
@@ -133,11 +152,16 @@ impl Ledger {
                     has_returned: false,
                     places: Vec::new(),
                     first: 0,
+                    firsts: Timeline::default(),
                     highest: (0, 0),
                     rolled_back: None,
                     options: None,
                     bytes: 0,
                     was_full: None,
+                    keys: Timeline::default(),
+                    looked_up: None,
+                    is_spoiled: false,
+                    most_live: 0,
                     settings_seen: BTreeSet::new(),
                     removals_seen: BTreeSet::new(),
                 });
@@ -167,13 +191,24 @@ impl Ledger {
         if log.is_nearly_full() {
             log.was_full = Some(now());
         }
+        let (epoch, is_new_segment) = (batch.header().epoch, begins_segment);
         for record in batch.records().flatten() {
-            self.add_place(index, &record, std::mem::take(&mut size), std::mem::take(&mut begins_segment));
+            self.add_place(
+                index,
+                record,
+                epoch,
+                std::mem::take(&mut size),
+                std::mem::take(&mut begins_segment),
+            );
+        }
+        self.check_sum(index);
+        if is_new_segment {
+            self.check_size(index);
         }
     }
 
-    fn add_place(&mut self, log: usize, record: &Record, bytes: u64, begins_segment: bool) {
-        let (id, offset, time) = (self.identify(record), record.offset.0, record.timestamp);
+    fn add_place(&mut self, log: usize, record: Record, epoch: Epoch, bytes: u64, begins_segment: bool) {
+        let (id, offset, time) = (self.identify(&record), record.offset.0, record.timestamp);
         // Recovery writes batches again that may not have been synced.
         if self.logs[log].places.get(offset as usize).is_some_and(|place| self.places[*place].time == time) {
             return;
@@ -181,12 +216,30 @@ impl Ledger {
         self.roll_back(log, offset, Removal::Kill);
         assert_eq!(self.logs[log].end(), offset, "a write to {} was missed", self.logs[log].name);
         note(&format!("#{id} is written to {} at {offset}", self.logs[log].name));
-        self.check_duplicate(id, log);
+        if is_moved(&record) {
+            self.check_move(id, log, &record);
+        } else {
+            self.check_duplicate(id, log);
+            self.check_condition(id, log);
+        }
         let history = &mut self.logs[log];
+        let previous = history.places.last().copied();
         history.places.push(self.places.len());
         history.highest.1 = history.highest.1.max(offset + 1);
         self.sent[id].places.push(self.places.len());
-        self.places.push(Place { id, log, offset, time, written: now(), bytes, begins_segment, lost: None });
+        self.places.push(Place {
+            id,
+            log,
+            offset,
+            time,
+            epoch,
+            record,
+            previous,
+            written: now(),
+            bytes,
+            begins_segment,
+            lost: None,
+        });
         self.copied(id, log);
     }
 
@@ -223,8 +276,9 @@ impl Ledger {
         let Ok(options) = log.settings().map(|settings| settings.options) else { return };
         let (first, earlier) = (log.first().0, self.logs[index].options.replace(options));
         if earlier.is_none() {
-            self.check_new_settings(index, &options);
+            self.check_new_settings(index, &options, log.keys());
         }
+        self.look_at_keys(index, log.keys());
         if first > self.logs[index].first {
             self.logs[index].bytes = log.info().bytes;
             self.judge_trim(
@@ -262,13 +316,15 @@ impl Ledger {
         }
     }
 
-    fn check_new_settings(&mut self, index: usize, options: &LogOptions) {
+    fn check_new_settings(&mut self, index: usize, options: &LogOptions, keys: Keys) {
         let History { name, family, expiry, created, .. } = &self.logs[index];
         let setup = &self.plan.families[family];
         let given = setup.given_by(if setup.giver == Giver::Node { Giver::Node } else { Giver::Creator });
-        let has_options = given.apply_to(options) == *options;
+        let has_options = given.apply_to(options) == *options && given.key_mode().unwrap_or_default() == keys;
         if *created == now() && !(has_options && given.expires_idle() == expiry.expires_idle()) {
-            self.violate(format!("{name} is created with {options:?} and {expiry:?} instead of {given:?}"));
+            self.violate(format!(
+                "{name} is created with {options:?}, {keys:?} and {expiry:?} instead of {given:?}"
+            ));
         }
     }
 

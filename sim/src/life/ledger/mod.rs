@@ -10,12 +10,18 @@
 //! | `arrivals` | checks that each record arrives once or is reported, and that views are right |
 //! | `warnings` | checks that each report of a loss is true |
 //! | `errors` | finds a cause for each other error |
+//! | `answers` | compares each answer about keys with a scan |
+//! | `transfers` | checks the conditions of appends, their conflicts, and the sum of all balances |
+//! | `cleaning` | checks the moves, removals and size of channels that keep the latest record of each key |
 
 mod acks;
+mod answers;
 mod arrivals;
+mod cleaning;
 mod errors;
 mod logs;
 mod removals;
+mod transfers;
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -26,9 +32,12 @@ use netchan_proto::{ChannelName, Instant, Offset};
 
 pub(super) use self::acks::Ack;
 use self::acks::Sent;
+pub(super) use self::answers::{Answer, Question};
 use self::arrivals::Reader;
 pub(super) use self::arrivals::View;
 use self::logs::{History, Place};
+use self::transfers::Transfer;
+pub(super) use self::transfers::{BALANCE, balance_of};
 use super::KNOWN;
 use super::plan::{Fault, Flow, Plan, Program, Role};
 use crate::members::Report;
@@ -83,6 +92,8 @@ pub(super) struct Ledger {
     /// The last start of the job at each place.
     jobs_begun: BTreeMap<usize, (Instant, Program)>,
     progress: BTreeMap<Role, Instant>,
+    /// Each is known by the id of its first record.
+    transfers: BTreeMap<usize, Transfer>,
 }
 
 impl Ledger {
@@ -102,6 +113,7 @@ impl Ledger {
             readers,
             jobs_begun,
             progress,
+            transfers: BTreeMap::new(),
         }
     }
 
@@ -165,7 +177,7 @@ impl Ledger {
         self.progress.insert(role, now());
     }
 
-    pub(super) fn stuck_sender(&self, role: Role, since: Instant) -> Option<String> {
+    pub(super) fn stuck_role(&self, role: Role, since: Instant) -> Option<String> {
         self.progress.get(&role).is_none_or(|at| *at < since).then(|| format!("{role:?} makes no progress"))
     }
 }

@@ -31,6 +31,8 @@ pub(super) enum Removal {
     TrimOldest,
     /// A queue without limits removes its finished jobs.
     Finished,
+    /// A channel that keeps the latest record of each key removes the others.
+    Cleaning,
     Truncate,
     Delete,
     Date,
@@ -55,7 +57,7 @@ impl Ledger {
         let (name, range) = (&log.name, log.first..first.min(log.end()));
         let is_ordered =
             |cause: &Cause| matches!(cause, Cause::Truncation(of, before) if of == name && before.0 >= first);
-        let verdict = if self.is_happening(is_ordered) {
+        let verdict = if self.is_happening(is_ordered) && !log.is_latest() {
             Ok(Removal::Truncate)
         } else {
             let [new, old] =
@@ -79,6 +81,10 @@ impl Ledger {
         bytes: u64,
         retention: &Retention,
     ) -> Result<Removal, String> {
+        if retention.is_latest() {
+            let need = || self.need(log, store, range, retention, bytes + self.bytes_in(log, range), false);
+            return self.removed_value(log, range.end).or_else(need).map_or(Ok(Removal::Cleaning), Err);
+        }
         let left = log.end() - range.end;
         if Some(left) < retention.keep_records || Some(bytes) < retention.keep_bytes {
             return Err("it keeps less than its minimum".to_owned());
@@ -131,6 +137,11 @@ impl Ledger {
         let unused = newest.map_or(now().since(log.created), |time| wall_time().since(time));
         if log.expiry.expires_idle().is_none_or(|idle| unused < idle) {
             return Some(format!("it was written {unused:?} ago, and has {:?}", log.expiry));
+        }
+        // A node that has stopped since need not remember a lookup.
+        let is_recent = |at: &Instant| Some(now().since(*at)) < log.expiry.expires_idle();
+        if let Some(at) = log.looked_up.filter(is_recent).filter(|at| !self.affected(*at, Cause::is_fault)) {
+            return Some(format!("a key was looked up {:?} ago", now().since(at)));
         }
         let (range, retention) = (log.first..log.end(), log.options.unwrap_or_default().retention);
         let bytes = self.bytes_in(log, &range);
@@ -208,7 +219,7 @@ impl Ledger {
     }
 
     fn count_removal(&mut self, log: usize, cause: Removal) {
-        self.report.count("removals");
+        self.report.count(if cause == Removal::Cleaning { "cleanings" } else { "removals" });
         self.logs[log].removals_seen.insert(cause);
     }
 

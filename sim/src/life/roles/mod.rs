@@ -6,7 +6,9 @@
 //! | `receivers` | the receiver of one channel, the projection, and guests |
 //! | `stages` | roles that pass records on: the stage, workers and the push |
 //! | `operator` | sets, repeats, truncates and deletes |
+//! | `keys` | searchers and tellers |
 
+mod keys;
 mod operator;
 mod receivers;
 mod senders;
@@ -43,6 +45,8 @@ impl Run {
             Role::Worker => self.work().await,
             Role::Push => self.push().await,
             Role::Operator(machine) => self.operate(machine).await,
+            Role::Searcher(machine) => self.search(machine).await,
+            Role::Teller => self.tell().await,
             Role::Hold => {
                 while !self.node.hold().await? {
                     sleep(SECOND / 2).await;

@@ -1,7 +1,8 @@
 //! An operator, who sets, repeats, truncates and deletes. Restores are among the [faults](crate::life::faults).
 
+use netchan_node::ErrorKind;
 use netchan_proto::wire::Before;
-use netchan_proto::{ChannelName, LogInfo, Offset, Settings};
+use netchan_proto::{ChannelName, Keys, LogInfo, Offset, Settings};
 
 use super::Outcome;
 use crate::life::coverage::chance;
@@ -50,9 +51,20 @@ impl Run {
 
     async fn carry_out(&self, order: Order, channel: &LogInfo) -> Outcome {
         let name = &channel.name;
+        let setup = &self.life.plan.families[&Family::of(name.as_str())];
+        // A channel that keeps the latest records refuses some orders. The ledger would see it if one took effect.
+        let unless_latest = |outcome: Outcome| match outcome {
+            Err(error) if error.kind() == ErrorKind::Denied && setup.first.keys == Some(Keys::Latest) => {
+                Ok(())
+            }
+            outcome => outcome,
+        };
         match order {
+            Order::SwitchIndex => {
+                let keys = if chance(70) { Keys::Indexed } else { Keys::None };
+                unless_latest(self.set(name, Settings::default().keys(keys)).await)
+            }
             Order::Set => {
-                let setup = &self.life.plan.families[&Family::of(name.as_str())];
                 let limits = if chance(70) { setup.second } else { setup.first };
                 self.set(name, limits.added_to(Settings::default().expire_at(None))).await
             }
@@ -60,7 +72,7 @@ impl Run {
             Order::Truncate => {
                 let before = Offset(random(|rng| rng.among(channel.first.0..=channel.next.0)));
                 let request = self.node.truncate(self.target(name.as_str()), Before::Offset(before));
-                self.order(Cause::Truncation(name.clone(), before), request).await
+                unless_latest(self.order(Cause::Truncation(name.clone(), before), request).await)
             }
             Order::Delete => self.delete(name).await,
             Order::DeleteGuestCursors => {
@@ -80,7 +92,7 @@ impl Run {
         self.set(name, Settings::default().expire_idle(settings.expires_idle())).await
     }
 
-    async fn set(&self, name: &ChannelName, settings: Settings) -> Outcome {
+    pub(super) async fn set(&self, name: &ChannelName, settings: Settings) -> Outcome {
         self.order(Cause::Change(name.clone()), self.node.change(self.target(name.as_str()), settings)).await
     }
 

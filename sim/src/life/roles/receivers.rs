@@ -1,9 +1,11 @@
 //! The receiver of one channel, the projection of a pattern, and guests that never return.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use netchan_node::{ChannelPositions, Error, ErrorKind, PatternBuilder, PatternReceiver, ReceiverBuilder};
-use netchan_proto::{Position, Start};
+use netchan_proto::{Position, Record, Start};
 
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
@@ -24,6 +26,8 @@ pub(in crate::life) struct Saved {
     position: Option<Position>,
     positions: ChannelPositions,
     pub(in crate::life) view: View,
+    /// The value of each key at `position`. Only the receiver of prices has any.
+    pub(in crate::life) map: BTreeMap<Bytes, Bytes>,
 }
 
 impl Run {
@@ -60,7 +64,7 @@ impl Run {
             // The position is of no use in the channel's next log, so the program starts anew there (docs/receiving.md).
             Err(error) if error.kind() == ErrorKind::OtherLog => {
                 self.life.ledger().told(flow, error)?;
-                self.saved(flow, |saved| saved.position = None);
+                self.saved(flow, |saved| *saved = Saved::default());
                 if reading.saves {
                     self.life.ledger().starts_anew(flow);
                 } else {
@@ -76,7 +80,8 @@ impl Run {
     }
 
     async fn receive_log(&self, flow: Flow) -> Outcome {
-        let (reading, position) = (self.life.plan.readings[&flow], self.saved(flow, |saved| saved.position));
+        let reading = self.life.plan.readings[&flow];
+        let Saved { position, mut map, .. } = self.saved(flow, |saved| saved.clone());
         let builder = options! { self.life, self.receiver(flow, position);
             cursor(flow.cursor()) if !reading.saves;
             trailing_cursor(flow.cursor()) if reading.saves && reading.has_cursor;
@@ -89,15 +94,35 @@ impl Run {
             let next = until_lull(has_news, receiver.recv()).await;
             let is_lull = next.is_none();
             match next {
-                Some(Ok(Some(record))) => drop(self.life.ledger().arrived(flow, &record)),
-                Some(Err(error)) if error.kind().is_loss() => self.life.ledger().told(flow, error)?,
+                Some(Ok(Some(record))) => {
+                    self.life.ledger().arrived(flow, &record);
+                    if flow == Flow::Prices {
+                        apply(&mut map, record);
+                    }
+                }
+                // A map cannot take changes back, so it is built again.
+                Some(Err(error))
+                    if flow == Flow::Prices && matches!(error.kind(), ErrorKind::Truncated { .. }) =>
+                {
+                    self.saved(flow, |saved| *saved = Saved::default());
+                    self.life.ledger().starts_anew(flow);
+                    return self.life.ledger().told(flow, error);
+                }
+                Some(Err(error)) if error.kind().is_loss() => {
+                    // The gap may have had deletions, and all current values come after it.
+                    map.clear();
+                    self.life.ledger().told(flow, error)?;
+                }
                 Some(Err(error)) => return Err(error),
                 Some(Ok(None)) => has_ended = true,
                 None => {}
             }
             has_news = !(is_lull || has_ended || self.wants_commit());
             if let Some(position) = receiver.position().filter(|_| !has_news) {
-                self.saved(flow, |saved| saved.position = reading.saves.then_some(position));
+                self.saved(flow, |saved| {
+                    saved.position = reading.saves.then_some(position);
+                    saved.map.clone_from(&map);
+                });
                 if reading.has_cursor {
                     receiver.commit_received().await?;
                 }
@@ -202,6 +227,15 @@ impl Run {
             receiver.commit_received().await?;
         }
         Ok(())
+    }
+}
+
+fn apply(map: &mut BTreeMap<Bytes, Bytes>, record: Record) {
+    let key = record.key().cloned().unwrap_or_default();
+    if record.is_deletion() {
+        map.remove(&key);
+    } else {
+        map.insert(key, record.payload);
     }
 }
 

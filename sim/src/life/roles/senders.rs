@@ -21,6 +21,8 @@ use crate::runtime::{Sim, lock, now, random, sleep};
 const ROOMS: usize = 3;
 /// The records of a burst, and the words of each. Together they fill a few segments, and exceed the smaller limits.
 const BURST: (usize, usize) = (24, 300);
+/// The words of a record that is too large for the reply to a lookup.
+const LARGE: usize = 16_000;
 
 /// A sender, and the number by which the ledger knows it.
 pub(super) struct Outlet {
@@ -124,11 +126,11 @@ impl Run {
     }
 
     /// Returns a builder with the settings that the creator of this channel gives.
-    pub(super) fn sender(&self, channel: &str) -> SenderBuilder<Sim> {
+    pub(in crate::life) fn sender(&self, channel: &str) -> SenderBuilder<Sim> {
         let settings = self.life.plan.families[&Family::of(channel)].given_by(Giver::Creator);
         let values = settings.apply_to(&LogOptions::default());
-        // Only `settings` can give a date.
-        let is_whole = settings.expires_at().is_some() || chance(50);
+        // Only `settings` can give a date or an index.
+        let is_whole = settings.expires_at().is_some() || settings.key_mode().is_some() || chance(50);
         let gives = |setting| !is_whole && settings.get(setting).is_some();
         options! { self.life, self.node.sender(self.target(channel));
             settings(settings.clone()) if is_whole;
@@ -156,10 +158,18 @@ impl Run {
     fn new_records(&self, outlet: &Outlet, is_burst: bool) -> (Vec<usize>, Vec<NewRecord>) {
         let count = if is_burst { BURST.0 } else { random(|rng| rng.pick(&[1, 1, 1, 4])) };
         let new_record = |_| {
-            let (channel, words) = (outlet.sender.name(), is_burst.then_some(BURST.1));
+            let (channel, plan) = (outlet.sender.name(), &self.life.plan);
+            let family = Family::of(channel.as_str());
+            let is_large =
+                family == Family::Prices && plan.keys.is_some_and(|it| it.has_large_records) && chance(1);
+            let words = is_large.then_some(LARGE).or(is_burst.then_some(BURST.1));
             let (id, payload) = self.life.ledger().new_record(channel, outlet.number, words);
-            let key = if self.life.plan.is_staged(id) { "staged".to_owned() } else { (id % 5).to_string() };
-            (id, NewRecord::new(payload).key(key))
+            let (record, is_staged) = (NewRecord::new(payload), plan.is_staged(id));
+            let record = match plan.keys {
+                Some(keys) if !(is_staged && family == Family::Events) => keys.give_key(record, family),
+                _ => record.key(if is_staged { "staged".to_owned() } else { (id % 5).to_string() }),
+            };
+            (id, record)
         };
         (0..count).map(new_record).unzip()
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use super::{CAMPAIGN, cluster};
+use super::{CAMPAIGN, cluster, keys};
 
 /// The options that no seed draws: a builder, its methods, and the reason.
 const EXEMPT: &[(&str, &[&str], &str)] = &[
@@ -81,8 +81,9 @@ fn each_option_of_a_builder_is_drawn_or_exempt() {
     let mut options = BTreeSet::new();
     add_options(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src/api"), &mut options);
     let name_of = |path: &str| path.split('<').next().unwrap().rsplit("::").next().unwrap().to_owned();
-    let drawn = CAMPAIGN.coverage.options.union(&cluster::CAMPAIGN.coverage.options);
-    let drawn = drawn.map(|(builder, method)| (name_of(builder), method.to_string()));
+    let campaigns = [&CAMPAIGN, &cluster::CAMPAIGN, &keys::CAMPAIGN];
+    let drawn: BTreeSet<_> = campaigns.iter().flat_map(|it| &it.coverage.options).collect();
+    let drawn = drawn.into_iter().map(|(builder, method)| (name_of(builder), method.to_string()));
     let exempt = EXEMPT
         .iter()
         .flat_map(|(builder, methods, _)| methods.iter().map(|it| (builder.to_string(), it.to_string())));

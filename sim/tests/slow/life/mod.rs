@@ -2,6 +2,7 @@
 
 mod builders;
 mod cluster;
+mod keys;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -99,7 +100,8 @@ fn each_setting_meets_each_role() {
     let is_exempt = |setting: &Setting| EXEMPT_SETTINGS.iter().any(|(exempt, _)| exempt == setting);
     let settings = (0..=u8::MAX).filter_map(Setting::from_number).filter(|setting| !is_exempt(setting));
     let pairs = settings.flat_map(|setting| ROLES.map(|role| (setting.name(), role.to_owned())));
-    let missing: Vec<_> = pairs.filter(|pair| !CAMPAIGN.coverage.settings.contains(pair)).collect();
+    let is_met = |pair: &_| [&CAMPAIGN, &keys::CAMPAIGN].iter().any(|it| it.coverage.settings.contains(pair));
+    let missing: Vec<_> = pairs.filter(|pair| !is_met(pair)).collect();
     assert!(
         missing.is_empty(),
         "draw these in sim/src/life/families.rs, or exempt them with a reason: {missing:?}"

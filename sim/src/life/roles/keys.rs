@@ -1,0 +1,160 @@
+//! The roles that need an index: searchers and tellers.
+
+use std::collections::BTreeMap;
+
+use netchan_node::api::{Lookup, Newest};
+use netchan_node::{Error, ErrorKind, Sender};
+use netchan_proto::{ChannelName, Keys, NewRecord, Position, Settings, Start};
+
+use super::{GIVE_UP, Outcome, hub};
+use crate::life::coverage::{chance, options};
+use crate::life::families::Family;
+use crate::life::ledger::{Ack, Answer, BALANCE, Question, balance_of};
+use crate::life::plan::Role;
+use crate::life::program::Run;
+use crate::life::{SECOND, pause};
+use crate::runtime::{Machine, Sim, now, random};
+
+/// A searcher keeps so many handles. They outlast faults, and the deletion of their channels.
+const HANDLES: usize = 4;
+
+impl Run {
+    pub(in crate::life) async fn lookup(&self, channel: &str) -> Result<Lookup<Sim>, Error> {
+        let builder = options! { self.life, self.node.lookup(self.target(channel));
+            give_up_after(GIVE_UP) if chance(15);
+            connect_with(hub) if self.dials_itself();
+        };
+        builder.open().await
+    }
+
+    /// Looks a key up, and has the ledger judge the answer.
+    pub(in crate::life) async fn get(&self, lookup: &Lookup<Sim>, key: &str) -> Result<Newest, Error> {
+        let since = now();
+        let newest = lookup.get(key).await?;
+        let (records, position) = (newest.record.iter().cloned().collect(), newest.position);
+        let answer = Answer { question: Question::Get(key), since, records, position };
+        self.life.ledger().answered(self.program, lookup.name(), &answer);
+        Ok(newest)
+    }
+
+    pub(super) async fn search(&self, machine: Machine) -> Outcome {
+        // Each lookup is a use, so only a slow searcher lets channels expire.
+        let (most, mut handles) = (random(|rng| rng.pick(&[4, 4, 60])) * SECOND, BTreeMap::new());
+        loop {
+            pause(most).await;
+            self.life.wait_for_input().await;
+            let (choice, since) = (self.life.ledger().any_key(machine), now());
+            if let Some((name, key)) = choice {
+                let lookup = match handles.remove(&name) {
+                    Some(lookup) => lookup,
+                    None => self.lookup(name.as_str()).await?,
+                };
+                if let Err(error) = self.ask(&lookup, &key).await {
+                    self.life.ledger().failed(self.program, Some(Role::Searcher(machine)), since, &error);
+                }
+                if handles.len() == HANDLES {
+                    handles.pop_last();
+                }
+                handles.insert(name, lookup);
+            }
+            self.life.ledger().progressed(Role::Searcher(machine));
+        }
+    }
+
+    async fn ask(&self, lookup: &Lookup<Sim>, key: &str) -> Outcome {
+        let (name, since) = (lookup.name(), now());
+        let (question, records, position) = match random(|rng| rng.index(10)) {
+            0..4 => return self.get(lookup, key).await.map(drop),
+            4..7 => lookup.history(key).await.map(|it| (Question::History(key), it.records, it.position))?,
+            7 => {
+                let all = lookup.each_key().await?;
+                (Question::EachKey, all.records.into_iter().map(|(_, record)| record).collect(), all.position)
+            }
+            _ => return self.receive_key(name, key).await,
+        };
+        self.life.ledger().answered(self.program, name, &Answer { question, since, records, position });
+        Ok(())
+    }
+
+    /// Receives the records of one key. The filter uses the index if the channel has one.
+    async fn receive_key(&self, name: &ChannelName, key: &str) -> Outcome {
+        let since = now();
+        let builder = options! { self.life, self.node.receiver(self.target(name.as_str()));
+            from(Start::ZERO);
+            follow(false);
+            wait(false);
+            filter(format!("key == '{key}'"));
+            window(20_000) if chance(30);
+        };
+        let (mut receiver, mut records, mut gaps) = (builder.open().await?, Vec::new(), Vec::new());
+        loop {
+            match receiver.recv().await {
+                Ok(Some(record)) => records.push(record),
+                Ok(None) => break,
+                Err(error) => match error.kind() {
+                    ErrorKind::Gap { from, to, .. } => gaps.push(from.0..to.0),
+                    // The records before and after a roll-back make no answer together.
+                    ErrorKind::Truncated { .. } => return Ok(()),
+                    _ => return Err(error),
+                },
+            }
+        }
+        if let Some(position) = receiver.position() {
+            let answer = Answer { question: Question::Filter(key, &gaps), since, records, position };
+            self.life.ledger().answered(self.program, name, &answer);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn tell(&self) -> Outcome {
+        let channel = Family::Accounts.pattern();
+        let (sender, lookup) = (self.sender(channel).open().await?, self.lookup(channel).await?);
+        let number = self.life.ledger().new_sender();
+        loop {
+            pause(8 * SECOND).await;
+            self.life.wait_for_input().await;
+            let since = now();
+            match self.transfer(&sender, number, &lookup).await {
+                Err(error) if error.kind() == ErrorKind::NoIndex => {
+                    self.life.ledger().failed(self.program, Some(Role::Teller), since, &error);
+                    return self.set(sender.name(), Settings::default().keys(Keys::Indexed)).await;
+                }
+                outcome => outcome?,
+            }
+        }
+    }
+
+    async fn transfer(&self, sender: &Sender, number: usize, lookup: &Lookup<Sim>) -> Outcome {
+        let (count, since) = (self.life.plan.keys.map_or(2, |keys| keys.accounts), now());
+        let (from, step, amount) = random(|rng| (rng.index(count), rng.index(count - 1), rng.among(1..=9)));
+        let (mut ids, mut records, mut positions) = ([0; 2], Vec::new(), Vec::<Position>::new());
+        let changes = [(from, -amount.cast_signed()), ((from + 1 + step) % count, amount.cast_signed())];
+        let keys = changes.map(|(account, _)| format!("account-{account}"));
+        for (at, (key, (_, change))) in keys.iter().zip(changes).enumerate() {
+            let newest = self.get(lookup, key).await?;
+            let balance = balance_of(newest.record.as_ref()) + change;
+            let (id, payload) = self.life.ledger().new_record(sender.name(), number, None);
+            ids[at] = id;
+            records.push(NewRecord::new(payload).key(key.clone()).header(BALANCE, balance.to_string()));
+            positions.push(newest.position);
+            // The position then falls behind the keys that the node has in memory.
+            if chance(15) {
+                pause(20 * SECOND).await;
+            }
+        }
+        self.life.ledger().begin_transfer(ids, keys, positions.clone());
+        let append = positions.into_iter().fold(sender.append(records), |it, at| it.if_keys_unchanged(at));
+        match append.await {
+            Ok(_) => {
+                let mut ledger = self.life.ledger();
+                ids.into_iter().for_each(|id| ledger.acknowledge(id, Ack::Durable));
+                ledger.progressed(Role::Teller);
+            }
+            Err(error) if matches!(error.kind(), ErrorKind::Conflict { .. }) => {
+                self.life.ledger().conflicted(ids[0], since);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}
