@@ -264,7 +264,9 @@ impl<Rt: Runtime> Inner<Rt> {
             for found in &mut page.records {
                 if !found.is_whole {
                     // Its future is large, and would make that of each lookup so.
-                    match Box::pin(self.receive(&name, start_of(found, page.position))).await? {
+                    let received = Box::pin(self.receive(&name, start_of(found, page.position))).await?;
+                    // After a rollback, another record may have its offset.
+                    match received.filter(|record| record.timestamp == found.record.timestamp) {
                         Some(record) => found.record = record,
                         None => {
                             asked.after = None;

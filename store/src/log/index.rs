@@ -124,10 +124,13 @@ impl Index {
         }
     }
 
-    /// The nearest indexed location at or before the byte `pos`. Its byte is 0 if there is none.
-    pub(super) fn before_pos(&self, pos: u64) -> Location {
+    /// The nearest known location at or before the byte `pos`.
+    pub(super) fn before_pos(&self, pos: u64) -> Option<Location> {
+        if (1..=pos).contains(&self.known.pos) {
+            return Some(self.known);
+        }
         let after = self.entries.partition_point(|entry| entry.at.pos <= pos);
-        after.checked_sub(1).map_or(Location { offset: Offset::ZERO, pos: 0 }, |index| self.entries[index].at)
+        after.checked_sub(1).map(|index| self.entries[index].at)
     }
 
     /// The nearest indexed location before which every record is older than `time`.

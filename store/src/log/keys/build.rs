@@ -287,8 +287,9 @@ impl Search<'_> {
         };
         let (disk, path) = (&*self.log.env.disk, self.key_path(run));
         let (head, bytes) = file::encode(self.log.id, span, &table);
-        // Records need the last space of the volume more than a cache does.
-        if self.log.env.volume_shortfall(bytes.len() as u64) > 0 {
+        // Records need the last space of the volume more than a cache does. These files stay when their segments are evicted.
+        let for_segments = self.log.env.local_size().unwrap_or(0).saturating_mul(2);
+        if self.log.env.volume_shortfall(for_segments.saturating_add(bytes.len() as u64)) > 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
         if_found(disk.remove_file(&path))?;

@@ -141,11 +141,18 @@ fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -
         Err(LogError::Damaged { to, .. }) if is_lost() => return Ok(to),
         piece => piece?,
     };
-    let (mut records, mut rest) = (Vec::new(), piece.bytes);
-    while !rest.is_empty() {
-        let batch = Batch::verify(rest.split_to(BatchSpan::at(&rest).len), &log.id().0);
-        let read =
-            batch.and_then(|batch| batch.records().try_for_each(|record| record.map(|it| records.push(it))));
+    let (mut records, mut rest, mut next, mut bytes) = (Vec::new(), piece.bytes, from, 0);
+    // Compressed records may take far more memory than their batches.
+    while !rest.is_empty() && bytes < table_sizes().cleaned_bytes {
+        let read = Batch::verify(rest.split_to(BatchSpan::at(&rest).len), &log.id().0).and_then(|batch| {
+            next = batch.header().next_offset();
+            batch.records().try_for_each(|record| {
+                let record = record?;
+                bytes += record.payload.len();
+                records.push(record);
+                Ok(())
+            })
+        });
         if let Err(error) = read {
             check_codec(error).map_err(|error| log.0.read_error(segment, error))?;
             return Err(LogError::Damaged {
@@ -169,7 +176,7 @@ fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -
             log.sync()?;
         }
     }
-    Ok(piece.next)
+    Ok(next)
 }
 
 /// Keeps the recent keys from the visible end on, until it is dropped.

@@ -49,8 +49,9 @@ impl Search<'_> {
     /// The record that has the byte at `pos`, if the bytes of each batch are shared among its records by their sizes.
     fn record_at(&self, run: &Arc<Run>, extent: &Extent, pos: u64) -> Result<Option<Record>, Stop> {
         let mut reader = self.segment(run)?;
-        let start = run.segment.index().before_pos(pos);
-        let start = if start.pos < run.first.pos { run.first } else { start };
+        self.log.index_start(extent, reader.file())?;
+        // A walk that begins before the run still extends the segment's index, so that no header is read twice.
+        let start = run.segment.index().before_pos(pos).unwrap_or(run.first);
         let mut end = start.pos;
         let found = self.log.find_header(extent, reader.file(), start, |header| {
             end += header.stored_len() as u64;
