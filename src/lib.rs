@@ -164,6 +164,7 @@ pub mod std {
 #[doc = include_str!("../docs/library.md")]
 #[doc = include_str!("../docs/workers.md")]
 #[doc = include_str!("../docs/many-channels.md")]
+#[doc = include_str!("../docs/keys.md")]
 #[doc = include_str!("../docs/cluster.md")]
 #[doc = include_str!("../docs/adapters.md")]
 #[cfg_attr(feature = "bucket", doc = include_str!("../docs/bucket.md"))]

@@ -4,6 +4,7 @@
 
 mod appends;
 mod handle;
+mod keys;
 mod kills;
 mod place;
 mod process;

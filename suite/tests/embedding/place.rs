@@ -135,7 +135,7 @@ impl Cell {
     }
 
     /// A node beside the channel, which does not depend on the way that is tested.
-    async fn operator(&self) -> Result<Node, Error> {
+    pub(crate) async fn operator(&self) -> Result<Node, Error> {
         Node::builder().data_dir(self.dir.path().join("data")).shared(true).start().await
     }
 

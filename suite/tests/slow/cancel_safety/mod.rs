@@ -9,6 +9,7 @@ mod channel;
 mod coverage;
 mod cursors;
 mod dropping;
+mod keys;
 mod members;
 mod nodes;
 mod partitions;
@@ -38,8 +39,9 @@ const MANY: u64 = 2000;
 /// The number of concurrent schedules.
 const AT_A_TIME: u64 = 3;
 /// One in this many schedules is about starting and stopping a node, one about values, one about patterns,
-/// one about partitions, one about settings, one about clusters, one about appends, and three about workers.
-const LIVES: u64 = 13;
+/// one about partitions, one about settings, one about clusters, one about appends, one about keys, and three about
+/// workers.
+const LIVES: u64 = 14;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|number| number.parse().unwrap())
@@ -78,6 +80,7 @@ fn run<A: AsyncRuntime>() {
                         7 => A::block_on(workers::call(&fixture, seed)),
                         8 => A::block_on(workers::exchange(&fixture, seed)),
                         9 => A::block_on(appends::append(&fixture, seed)),
+                        10 => A::block_on(keys::look_up(&fixture, seed)),
                         _ => A::block_on(channel::run(&fixture, seed)),
                     }
                 }
