@@ -57,6 +57,7 @@ Examples:
 /// itself. Commands that connect with the old token end, and must be started again.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
+#[command(mut_arg("keys", |keys| keys.hide_short_help(true)))]
 pub(crate) struct Serve {
     #[command(flatten)]
     pub(crate) http: Http,

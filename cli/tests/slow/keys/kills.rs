@@ -22,8 +22,8 @@ const BALANCE: i64 = 1000;
 const SENDERS: u64 = 3;
 /// The keys of each sender of values. It changes the higher ones seldom, so that the cleaner has to move them.
 const KEYS: u64 = 20;
-/// Several times the live values, with their index files and the growth that a cleaning allows.
-const MAX_DIRECTORY: u64 = 1 << 20;
+/// A cleaned directory has about 200 KiB. It may grow by eight segments while it is cleaned, and again after each restart.
+const MAX_DIRECTORY: u64 = 2 << 20;
 const VALUE_LEN: usize = 1000;
 
 /// The acknowledged value of each key; `None` if it is deleted.
@@ -222,8 +222,8 @@ fn answers_equal_a_scan_and_nothing_acknowledged_is_undone() {
             transfers.push(runtime.spawn(transfer(accounts, lookup.clone(), one, round.clone())));
             changes.push(runtime.spawn(put_and_delete(values, number, other, round.clone())));
         }
-        // On any machine, four rounds write twice as much as the directory may hold.
-        let puts = counts.puts.load(Relaxed) + MAX_DIRECTORY / 2 / VALUE_LEN as u64;
+        // On any machine, four rounds write more than the directory may hold.
+        let puts = counts.puts.load(Relaxed) + MAX_DIRECTORY / 4 / VALUE_LEN as u64;
         let made = counts.transfers.load(Relaxed) + 20;
         wait_until("the senders to get on", || {
             assert!(

@@ -210,6 +210,8 @@ fn verify_and_repair_pass_over_index_files_even_if_they_are_damaged() {
         let lines: String = (0..40).map(|key| format!("{round}.{key}={:1000}\n", key)).collect();
         put(&dir, "accounts", &lines);
     }
+    // So few records are only indexed when a lookup needs them.
+    dir.run("get accounts 0.7").success();
     let files = index_files(&channel_dir(&dir, "accounts"));
     assert!(files.len() >= 2, "{files:?}");
     let reports = || ["verify", "repair --dry-run", "repair"].map(|words| dir.run(words).success());

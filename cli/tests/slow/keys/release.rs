@@ -69,6 +69,8 @@ fn c293ab1_reads_and_appends_to_both_kinds_of_channel_and_this_program_continues
     send_rounds(0..6, &mut sent);
     for (channel, _) in CHANNELS {
         dir.run(&format!("send {channel} --delete-key cold0")).success();
+        // So few records are only indexed when a lookup needs them.
+        dir.run(&format!("get {channel} cold0")).code(6);
         assert!(!index_files(&channel_dir(&dir, channel)).is_empty(), "{channel}");
     }
     sent.insert("cold0".into(), Vec::new());
