@@ -450,7 +450,7 @@ async fn a_filter_for_one_key_has_the_records_and_offsets_of_a_full_read() {
             let sender = site.node.sender("a").open().await.unwrap();
             for batch in batches {
                 // Whole segments lack the key, and some batches have it twice.
-                let has_key = |n: &u64| batch % 10 < 4 && n % 31 == 0;
+                let has_key = |n: &u64| batch % 10 < 4 && n.is_multiple_of(31);
                 let numbers = batch * 50..(batch + 1) * 50;
                 wanted.extend(numbers.clone().filter(has_key));
                 let key = |n| if has_key(&n) { "ann".to_owned() } else { format!("ann{}", n % 97) };

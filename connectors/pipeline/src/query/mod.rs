@@ -37,8 +37,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Event, Filter, LogId, Node, Offset, Position, Record, Start,
-    Timestamp,
+    ChannelName, ChannelPositions, ErrorKind, Event, Filter, GapReason, LogId, Node, Offset, Position,
+    Record, Start, Timestamp,
 };
 
 use self::by_event::ByEvent;
@@ -252,13 +252,36 @@ impl<'a> Query<'a> {
     async fn update(
         &mut self,
         mut values: BTreeMap<(ChannelName, LogId, Option<Vec<u8>>), Value>,
-        later: Selection,
+        mut later: Selection,
         by: By,
         is_per_key: bool,
     ) -> Result<Current> {
-        let mut source = self.open(later).await?;
-        let mut by_event = BTreeMap::new();
-        while let Some(record) = self.next(&mut source).await? {
+        let mut source = self.open(later.clone()).await?;
+        let (mut by_event, mut was_overtaken) = (BTreeMap::new(), false);
+        loop {
+            let record = match self.next_or_gap(&mut source).await? {
+                Some(Ok(record)) => record,
+                // The gap may hide deletions, and a channel that keeps the latest records has moved the current ones beyond this end.
+                Some(Err(gap)) if is_per_key => {
+                    let is_of_gap = |(channel, log, _): &(ChannelName, LogId, _)| {
+                        gap.channel().is_none_or(|it| it == channel) && gap.log().is_none_or(|it| it == *log)
+                    };
+                    values.retain(|key, _| !is_of_gap(key));
+                    by_event.retain(|key, _| !is_of_gap(key));
+                    was_overtaken = true;
+                    // A filter leaves out the values that the index has given, and these are now needed again.
+                    if later.filter.take().is_some() {
+                        source = self.open(later.clone().from(Start::Earliest)).await?;
+                    }
+                    continue;
+                }
+                Some(Err(_)) => continue,
+                None if std::mem::take(&mut was_overtaken) => {
+                    source = self.open_at(later.clone(), Some(source.positions())).await?;
+                    continue;
+                }
+                None => break,
+            };
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key = (
                     channel.clone(),
@@ -310,7 +333,11 @@ impl<'a> Query<'a> {
     }
 
     async fn open(&mut self, selection: Selection) -> Result<Source> {
-        match netchan::unless_silent(Some(self.answer_time), Source::open(self.node, &selection, None)).await
+        self.open_at(selection, None).await
+    }
+
+    async fn open_at(&mut self, selection: Selection, saved: Option<ChannelPositions>) -> Result<Source> {
+        match netchan::unless_silent(Some(self.answer_time), Source::open(self.node, &selection, saved)).await
         {
             Some(source) => Ok(source?),
             None => Err(Error::NoAnswer { target: selection.target, waited: self.answer_time }),
@@ -320,9 +347,21 @@ impl<'a> Query<'a> {
     /// The next record; `None` at the end.
     async fn next(&mut self, source: &mut Source) -> Result<Option<Record>> {
         loop {
+            if let Ok(record) = self.next_or_gap(source).await?.transpose() {
+                return Ok(record);
+            }
+        }
+    }
+
+    /// The next record, or the gap where retention or cleaning has overtaken the receiver.
+    async fn next_or_gap(&mut self, source: &mut Source) -> Result<Option<Result<Record, netchan::Error>>> {
+        loop {
             match source.next_record().await? {
-                Next::Records(record) => return Ok(Some(record)),
+                Next::Records(record) => return Ok(Some(Ok(record))),
                 Next::End => return Ok(None),
+                Next::Loss(gap) if matches!(gap.kind(), ErrorKind::Gap { why: GapReason::Retention, .. }) => {
+                    return Ok(Some(Err(gap)));
+                }
                 Next::Failed(error) if error.kind() == ErrorKind::NoChannel => return Err(error.into()),
                 // These are reported when the records are received.
                 Next::Loss(_) | Next::Failed(_) => {}
