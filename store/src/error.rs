@@ -293,12 +293,6 @@ pub enum LogError {
         /// The failed operation.
         why: Arc<str>,
     },
-    /// The channel has no index of its keys.
-    #[error("{NO_INDEX}")]
-    NoIndex,
-    /// The channel has too many keys to list them.
-    #[error("the channel has more than {MAX_LISTED_KEYS} keys; receive its records instead")]
-    TooManyKeys,
     /// Reading the disk failed. Nothing was changed, and trying again may help.
     #[error("reading {path} failed: {source}")]
     Io {
@@ -307,6 +301,12 @@ pub enum LogError {
         /// The disk's error.
         source: Arc<io::Error>,
     },
+    /// The channel has no index of its keys.
+    #[error("{NO_INDEX}")]
+    NoIndex,
+    /// The channel has too many keys to list them.
+    #[error("the channel has more than {MAX_LISTED_KEYS} keys; receive its records instead")]
+    TooManyKeys,
 }
 
 fn describe_other(theirs: LogId, ours: LogId) -> String {

@@ -75,7 +75,11 @@ fn partition_of(key: &str) -> u16 {
 }
 
 async fn indexed(cell: &Cell) -> Result<(Handle, Reader), Error> {
-    cell.operator().await?.change(NAME, Settings::default().keys(Keys::Indexed)).await?;
+    let operator = cell.operator().await?;
+    for log in cell.logs().await? {
+        operator.change(log.name.as_str(), Settings::default().keys(Keys::Indexed)).await?;
+    }
+    operator.shutdown(PATIENCE).await?;
     Ok((cell.open().await?, Reader::open(cell).await?))
 }
 
@@ -249,8 +253,9 @@ async fn an_encrypted_value_is_readable_after_a_move_and_a_slow_map_starts_again
     let deletion = receiver().open().await?.recv().await.unwrap_err();
     assert!(matches!(deletion.kind(), ErrorKind::Decode { .. }));
     assert_eq!(deletion.deleted_key().map(|key| &key[..]), Some(&b"gone"[..]));
+    let plain = node.sender("a").open().await?; // encrypting megabytes would take the test's time
     while node.info("a").await?.first <= before.position.offset {
-        sender.append_with([("x".repeat(1 << 20), with("busy"))]).await?;
+        plain.append([NewRecord::new(vec![0; 1 << 20]).key("busy")]).await?;
     }
     let (first, moved) = (before.record.unwrap().record, lookup.get("kept").await?.record.unwrap());
     assert!(moved.value == "kept" && moved.record.offset > first.offset);
