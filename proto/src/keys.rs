@@ -9,7 +9,7 @@ use twox_hash::XxHash64;
 use crate::limits::MAX_INDEXED_KEY;
 use crate::types::LogId;
 
-/// What a channel does with the keys of its records.
+/// The key mode of a channel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Keys {

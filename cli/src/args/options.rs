@@ -298,7 +298,7 @@ impl From<WhenFull> for netchan::WhenFull {
     }
 }
 
-/// What a channel does with the keys of its records.
+/// The key mode of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Keys {
     /// Only store them

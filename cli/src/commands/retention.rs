@@ -10,7 +10,7 @@ pub(crate) fn retention(settings: &Settings) -> Retention {
     settings.apply_to(&LogOptions::default()).retention
 }
 
-/// What the channel does with its keys. An older node reports `latest` only as the minimum that stands for it.
+/// The channel's key mode. An older node reports `latest` only as the minimum that stands for it.
 pub(crate) fn keys(settings: &Settings) -> Keys {
     if retention(settings).is_latest() { Keys::Latest } else { settings.key_mode().unwrap_or_default() }
 }

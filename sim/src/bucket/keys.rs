@@ -1,4 +1,4 @@
-//! What `--bucket-keys` adds. Channel `a` is created with an index, that of `b` comes and goes, and `c` keeps the latest record of each key.
+//! The additions of `--bucket-keys`. Channel `a` is created with an index, that of `b` comes and goes, and `c` keeps the latest record of each key.
 //!
 //! A bucket carries no index, so each new owner builds its own, also from evicted segments. A record's value decides its key.
 

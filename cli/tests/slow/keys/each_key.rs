@@ -5,7 +5,7 @@ use std::fs;
 use super::put;
 use crate::program::TestDir;
 
-/// What the command prints and says, with an index and without, if that is the same.
+/// The output and messages of the command, which must be the same with an index and without.
 #[track_caller]
 fn current(dir: &TestDir, words: &str) -> String {
     let [indexed, plain] = ["indexed", "none"].map(|keys| {

@@ -37,7 +37,7 @@ struct Counts {
     deletions: AtomicU64,
 }
 
-/// What the senders of a round share.
+/// The shared state of the senders of a round.
 #[derive(Clone)]
 struct Round {
     counts: Arc<Counts>,

@@ -1,4 +1,4 @@
-//! What `--keys` adds to a life. The other seeds draw none of it, so it can change without moving them.
+//! The additions of `--keys` to a life. The other seeds draw none of them, so they can change without moving them.
 //!
 //! ```text
 //! searchers look keys up in all channels, whose indexes come and go

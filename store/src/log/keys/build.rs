@@ -26,7 +26,7 @@ const STEP: u64 = 64 << 20;
 /// The most bytes that a search adds without blocking: about 100 microseconds of work.
 const MAX_AT_ONCE: u64 = 128 << 10;
 
-/// What is found where a batch should begin.
+/// The contents of the place where a batch should begin.
 enum Found {
     Batch(Batch),
     /// The next intact batch begins here.

@@ -100,7 +100,7 @@ impl KeyIndex {
 }
 
 impl Log {
-    /// What the channel does with the keys of its records.
+    /// The channel's key mode.
     #[must_use]
     pub fn keys(&self) -> Keys {
         let state = locked(&self.0.state);

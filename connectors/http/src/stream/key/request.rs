@@ -26,7 +26,7 @@ pub(super) enum Action {
     Delete(Condition),
 }
 
-/// What a write demands of its key.
+/// The precondition of a write.
 #[derive(Clone, Copy)]
 pub(super) enum Condition {
     None,
