@@ -157,8 +157,22 @@ pub(super) struct Found {
 impl Found {
     /// The records since the last one that deletes the key.
     pub(super) fn take_current(&mut self) -> impl Iterator<Item = Record> + use<> {
-        let start = self.records.iter().rposition(|found| found.record.is_deletion()).map_or(0, |at| at + 1);
-        std::mem::take(&mut self.records).into_iter().skip(start).map(|found| found.record)
+        self.drop_deleted();
+        std::mem::take(&mut self.records).into_iter().map(|found| found.record)
+    }
+
+    /// Drops the last deletion, and the records before it.
+    fn drop_deleted(&mut self) {
+        if let Some(last) = self.records.iter().rposition(|found| found.record.is_deletion()) {
+            self.records.drain(..=last);
+        }
+    }
+
+    /// Gives each record the position at which a receiver gets it first.
+    fn with_positions(self) -> History<(Position, Record)> {
+        let Found { position, records, .. } = self;
+        let placed = |found: FoundRecord| (start_of(&found, position), found.record);
+        History { records: records.into_iter().map(placed).collect(), position }
     }
 }
 
@@ -213,10 +227,9 @@ impl<Rt: Runtime> Lookup<Rt> {
     ) -> Rt::Output<Result<History<(Position, Record)>, Error>> {
         let (inner, select) = (Arc::clone(&self.0), Select::History(Bytes::copy_from_slice(key.as_ref())));
         Rt::try_run(async move {
-            let Found { position, records, .. } = inner.all_pages(select, max_bytes).await?;
-            let start = records.iter().rposition(|found| found.record.is_deletion()).map_or(0, |at| at + 1);
-            let placed = |found: FoundRecord| (start_of(&found, position), found.record);
-            Ok(History { records: records.into_iter().skip(start).map(placed).collect(), position })
+            let mut found = inner.all_pages(select, max_bytes).await?;
+            found.drop_deleted();
+            Ok(found.with_positions())
         })
     }
 
@@ -229,10 +242,7 @@ impl<Rt: Runtime> Lookup<Rt> {
     /// Cancel safe.
     #[doc(hidden)]
     pub fn each_key(&self) -> Rt::Output<Result<History<(Position, Record)>, Error>> {
-        self.find(Select::EachKey, |Found { position, records, .. }| {
-            let placed = |found: FoundRecord| (start_of(&found, position), found.record);
-            Ok(History { records: records.into_iter().map(placed).collect(), position })
-        })
+        self.find(Select::EachKey, |found| Ok(found.with_positions()))
     }
 
     /// Looks `select` up, and returns what `take` makes of it.
