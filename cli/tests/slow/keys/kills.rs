@@ -22,8 +22,8 @@ const BALANCE: i64 = 1000;
 const SENDERS: u64 = 3;
 /// The keys of each sender of values. It changes the higher ones seldom, so that the cleaner has to move them.
 const KEYS: u64 = 20;
-/// A cleaned directory has about 200 KiB. It may grow by eight segments while it is cleaned, and again after each restart.
-const MAX_DIRECTORY: u64 = 2 << 20;
+/// A cleaned directory has about 200 KiB. It may grow by eight segments while it is cleaned, but not again after each restart.
+const MAX_DIRECTORY: u64 = 1 << 20;
 const VALUE_LEN: usize = 1000;
 
 /// The acknowledged value of each key; `None` if it is deleted.

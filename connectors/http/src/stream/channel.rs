@@ -28,6 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long the state stays in memory after a request.
 const CACHED_FOR: Duration = Duration::from_secs(30);
+pub(super) const REPLACED: &str = "the channel has just been created again; try again";
 
 /// A name that requests have used. The channel need not exist.
 #[derive(Debug)]
@@ -198,7 +199,7 @@ impl Channel {
         if is_open || self.ask_end().await?.id == state.log {
             return Ok(());
         }
-        Err(Error::new(ErrorKind::OtherLog, "the channel has just been created again; try again"))
+        Err(Error::new(ErrorKind::OtherLog, REPLACED))
     }
 
     async fn ask_end(&self) -> Result<LogEnd, Error> {

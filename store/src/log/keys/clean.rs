@@ -3,6 +3,10 @@
 //! While the log is larger than twice its live bytes and two segments, the cleaner appends the live records of the oldest segment again,
 //! and removes that segment once all that was queued is durable. So a crash leaves at most repeats. A deletion is never moved: all earlier
 //! records of its key are in the same segment or were removed before.
+//!
+//! Senders wait while the log is above a *ceiling*, which is a margin above the size at which cleaning begins. A log may be larger already,
+//! after a cursor has held it or many keys were deleted. Its ceiling then begins at its size, and senders may add a quarter of what is
+//! cleaned. At most half of the log is live, so each pass makes it smaller, and nobody waits for a whole pass.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,6 +18,7 @@ use netchan_proto::limits::MAX_HEADERS;
 use netchan_proto::{AsRecord, NewRecord, Offset, Record, RecordRef};
 
 use super::build::check_codec;
+use super::live::weight;
 use super::recent::MOVED_LEN;
 use super::search::{Search, Stop};
 use crate::LogError;
@@ -26,28 +31,30 @@ use crate::table_sizes::table_sizes;
 
 /// Records that are moved, and new keys that are compared, while senders wait for the state's lock.
 const AT_ONCE: usize = 256;
-/// Senders wait once a log that is being cleaned has grown by so many segments, and by a quarter. With less they would wait in each burst.
-const MAX_GROWTH: u64 = 8;
+/// The margin below the ceiling is so many segments, or a quarter if that is more. With less, senders would wait in each burst.
+const MARGIN: u64 = 8;
 
 #[derive(Default)]
 pub(super) struct Cleaner {
     /// No record before this is live any more.
     next: Offset,
-    /// The least bytes that the log has had since its cleaning became due.
-    least: Option<u64>,
+    /// The bytes of the log above which senders wait. There is none while the cleaner rests.
+    ceiling: Option<u64>,
+}
+
+/// A piece of the oldest segment whose live records were moved.
+struct Cleaned {
+    end: Offset,
+    bytes: u64,
+    /// The share of `bytes` that was live.
+    moved: u64,
 }
 
 impl LogCore {
     /// Returns true if senders are faster than the cleaner, so that the log would grow without a bound.
     pub(super) fn is_cleaning_behind(&self) -> bool {
-        if !self.keys.is_cleaning_due.load(Ordering::Relaxed) {
-            return false;
-        }
-        let mut cleaner = locked(&self.keys.cleaner);
-        let (bytes, segment) = (self.bytes(), locked(&self.writer).segment_limit());
-        let least = cleaner.least.map_or(bytes, |least| least.min(bytes));
-        cleaner.least = Some(least);
-        bytes - least > (MAX_GROWTH * segment).max(least / 4)
+        let ceiling = locked(&self.keys.cleaner).ceiling;
+        ceiling.is_some_and(|ceiling| self.bytes() > ceiling)
     }
 
     /// Cleans the next piece of the log, if that is due. Returns true if there may be more to do now.
@@ -75,7 +82,7 @@ impl LogCore {
             self.keys.cleaned_at.store(visible.0, Ordering::Relaxed);
         }
         if !has_more {
-            cleaner.least = None;
+            cleaner.ceiling = None;
         }
         has_more
     }
@@ -108,16 +115,21 @@ impl Cleaner {
         if self.next <= first {
             let (total, live) =
                 if bytes > 2 * segment_len { search.live_bytes(&search.view()?)? } else { (0, 0) };
-            if total <= 2 * (live + segment_len) {
+            let target = 2 * (live + segment_len);
+            if total <= target {
                 return Ok(Step::Done);
             }
+            let usual = target + (MARGIN * segment_len).max(target / 4);
+            self.ceiling = Some(self.ceiling.unwrap_or(bytes).max(usual));
         }
         // Asked first, since moving records that cannot go would only make the log larger.
         if !core.may_remove(&retention, end, Cause::Limit { bytes }) {
             return Ok(Step::Held);
         }
         if self.next < end {
-            self.next = move_piece(log, &search, &oldest, self.next.max(first))?;
+            let piece = move_piece(log, &search, &oldest, self.next.max(first))?;
+            let lower = |ceiling: u64| (ceiling + piece.moved + piece.bytes / 4).saturating_sub(piece.bytes);
+            (self.next, self.ceiling) = (piece.end, self.ceiling.map(lower));
         }
         if self.next < end {
             return Ok(Step::More);
@@ -133,22 +145,22 @@ impl Cleaner {
     }
 }
 
-/// Appends the live records of the next piece of a segment again, and returns the end of that piece.
-fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -> Result<Offset, Stop> {
+/// Appends the live records of the next piece of a segment again.
+fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -> Result<Cleaned, Stop> {
     let is_lost =
         || segment.head(&*log.0.env.disk).is_ok_and(|head| head.is_some_and(|head| head.lost_to.is_some()));
     let piece = match log.read(from, table_sizes().cleaned_bytes) {
-        Err(LogError::Damaged { to, .. }) if is_lost() => return Ok(to),
+        Err(LogError::Damaged { to, .. }) if is_lost() => return Ok(Cleaned { end: to, bytes: 0, moved: 0 }),
         piece => piece?,
     };
-    let (mut records, mut rest, mut next, mut bytes) = (Vec::new(), piece.bytes, from, 0);
+    let (mut records, mut rest, mut next, mut bytes) = (Vec::new(), piece.bytes.clone(), from, 0);
     // Compressed records may take far more memory than their batches.
     while !rest.is_empty() && bytes < table_sizes().cleaned_bytes {
         let read = Batch::verify(rest.split_to(BatchSpan::at(&rest).len), &log.id().0).and_then(|batch| {
             next = batch.header().next_offset();
             batch.records().try_for_each(|record| {
                 let record = record?;
-                bytes += record.payload.len();
+                bytes += weight(&record);
                 records.push(record);
                 Ok(())
             })
@@ -165,18 +177,21 @@ fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -
         }
     }
     records.retain(|record| record.offset >= from);
+    let mut live = None;
     // A hash among the recent ones only hints at a newer record. The next round asks the index, which compares the keys.
     while !records.is_empty() {
         let held = Held::new(&log.0);
         let view = search.view()?;
         search.retain_live(&view, &mut records)?;
+        live.get_or_insert_with(|| records.iter().map(weight).sum::<usize>());
         if !records.is_empty() {
             records = log.0.append_moved(records, view.end.offset)?;
             drop(held);
             log.sync()?;
         }
     }
-    Ok(next)
+    let stored = (piece.bytes.len() - rest.len()) as u64;
+    Ok(Cleaned { end: next, bytes: stored, moved: stored * live.unwrap_or(0) as u64 / bytes.max(1) as u64 })
 }
 
 /// Keeps the recent keys from the visible end on, until it is dropped.

@@ -17,6 +17,11 @@ use crate::log::read::Extent;
 /// With 64, an estimate is off by about 6 % of the log, and takes a millisecond or two.
 const SAMPLES: u64 = 64;
 
+/// About the bytes of a record before compression.
+pub(super) fn weight(record: &Record) -> usize {
+    2 * RECORD_PREFIX + record.payload.len() + record.key().map_or(0, |key| key.len())
+}
+
 impl Search<'_> {
     /// Returns the bytes of all batches, and about how many of them are live.
     pub(super) fn live_bytes(&self, view: &View) -> Result<(u64, u64), Stop> {
@@ -61,9 +66,7 @@ impl Search<'_> {
         let stored = reader.get(at.pos, header.stored_len(), 0).map_err(|error| self.failed(run, error))?;
         let Ok(batch) = Batch::verify_body(header, stored) else { return Ok(None) };
         let records: Vec<Record> = batch.records().map_while(Result::ok).collect();
-        let size = |record: &Record| {
-            (2 * RECORD_PREFIX + record.payload.len() + record.key().map_or(0, |key| key.len())) as u64
-        };
+        let size = |record: &Record| weight(record) as u64;
         let mut left =
             records.iter().map(size).sum::<u64>() * pos.saturating_sub(at.pos) / header.stored_len() as u64;
         let has_byte = |record: &&Record| left.checked_sub(size(record)).map(|rest| left = rest).is_none();

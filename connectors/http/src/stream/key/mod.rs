@@ -22,7 +22,7 @@ use tokio::time::timeout;
 pub(super) use self::lookups::Lookups;
 use self::request::Action;
 pub(super) use self::request::KeyRequest;
-use super::channel::{Channel, State};
+use super::channel::{Channel, REPLACED, State};
 use super::headers::CLOSED;
 use super::registry::Registry;
 use super::upload::{Payload, Upload};
@@ -196,8 +196,6 @@ impl Key<'_> {
         }
     }
 }
-
-const REPLACED: &str = "the channel has just been created again; try again";
 
 fn replaced() -> Refusal {
     Refusal::unavailable(REPLACED)
