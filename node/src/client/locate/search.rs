@@ -147,10 +147,17 @@ impl Search {
     }
 
     /// The answers show the exchange how far away the members are.
-    fn measure(&self, found: Vec<MemberInfo>, mut silent: Vec<MemberInfo>) -> State {
-        // The node that replies has spoken for itself, and one without a data directory may not even listen.
-        silent
-            .retain(|it| it.state == MemberState::Alive && !it.node.is_temporary() && !is_among(it, &found));
+    fn measure(&self, found: Vec<MemberInfo>, mut silent: Vec<MemberInfo>, cx: &Step<'_>) -> State {
+        // The node that replies has spoken for itself, unless several are asked at once and another one has listed the holders.
+        let is_one_node_asked = cx.facts.is_member || cx.other_nodes().len() <= 1;
+        let has_spoken = |it: &MemberInfo| it.state == MemberState::Replies && is_one_node_asked;
+        // A member without a data directory may not even listen.
+        silent.retain(|it| {
+            matches!(it.state, MemberState::Alive | MemberState::Replies)
+                && !has_spoken(it)
+                && !it.node.is_temporary()
+                && !is_among(it, &found)
+        });
         let asked =
             silent.iter().take(MAX_MEASURED).map(|member| Interview::new(member, self.name.clone(), None));
         State::Measuring { survey: Survey::new(asked), found, silent }
@@ -192,7 +199,7 @@ impl Task for Search {
                     State::Done(Ok(if is_here { Vec::new() } else { std::mem::take(found) }))
                 }
                 State::Listing(found, listing) => match (ready!(listing.poll(cx)), std::mem::take(found)) {
-                    (Ok(members), found) => self.measure(found, reachable(members)),
+                    (Ok(members), found) => self.measure(found, reachable(members), cx),
                     // Without the list, nothing shows that the channel is missing.
                     (Err(error), found) if found.is_empty() => self.after_look(Err(error), cx.now, cx),
                     // A holder is of more use to the client than an error.

@@ -27,6 +27,14 @@ fn a_client_that_does_not_wait_finds_a_holder_with_a_round_trip_of_seconds() {
 }
 
 #[test]
+fn a_holder_is_not_passed_over_because_it_lists_the_members_while_another_seed_lists_the_holders() {
+    let mut world = World::outsider(3).holding(&[1, 3]);
+    world.facts.seeds = vec![remote(1), remote(3)];
+    (world.nodes[1].answer_time, world.nodes[3].lists_all) = (2000, false);
+    assert_eq!(world.connect(&mut locator(|_| {})), Ok(1));
+}
+
+#[test]
 fn a_holder_that_is_not_measured_gets_four_round_trips_of_the_others() {
     let mut world = World::member(12).holding(&[12]).far(2000);
     world.nodes[12].answer_time = 7900;
