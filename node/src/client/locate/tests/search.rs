@@ -36,10 +36,12 @@ fn a_holder_is_not_passed_over_because_it_lists_the_members_while_another_seed_l
 
 #[test]
 fn a_holder_that_is_not_measured_gets_four_round_trips_of_the_others() {
-    let mut world = World::member(12).holding(&[12]).far(2000);
-    world.nodes[12].answer_time = 7900;
-    assert_eq!(world.connect(&mut locator(|_| {})), Ok(12));
-    assert_eq!((1..12).filter(|number| world.requests_to(*number) > 0).count(), 8);
+    for trips in [3, 4] {
+        let mut world = World::member(12).holding(&[12]).far(2000);
+        (world.nodes[12].answer_time, world.trips) = (7900, trips);
+        assert_eq!(world.connect(&mut locator(|_| {})), Ok(12));
+        assert_eq!((1..12).filter(|number| world.requests_to(*number) > 0).count(), 8);
+    }
 }
 
 // NC-MEM-121

@@ -81,6 +81,8 @@ type Change = Box<dyn FnOnce(&mut World)>;
 pub(super) struct World {
     pub(super) now: u64,
     pub(super) round_trip: u64,
+    /// The round trips of a request with its handshakes. Without TLS there are three.
+    pub(super) trips: u64,
     /// The next question begins late by this time, as after a slow look-up of a name.
     pub(super) stall: u64,
     pub(super) facts: Facts,
@@ -114,6 +116,7 @@ impl World {
         World {
             now: 0,
             round_trip: 1,
+            trips: 4,
             stall: 0,
             facts: Facts {
                 has_storage,
@@ -213,7 +216,7 @@ impl World {
                     Mood::Down => (0, trip),
                     Mood::Frozen => (1, HANDSHAKE_TIME),
                     Mood::Off => (0, HANDSHAKE_TIME),
-                    _ => (3, 4 * trip),
+                    _ => (self.trips - 1, self.trips * trip),
                 };
                 let began = self.now + std::mem::take(&mut self.stall);
                 coming.extend((1..=signs).map(|step| ((began + step * trip, ticket), None)));
