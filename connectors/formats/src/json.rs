@@ -2,17 +2,18 @@
 //!
 //! Written fields: `channel`, `epoch` and `position` (where `Added` has them), `offset`, `time`, `event_time` and `content_type` (if the headers have them;
 //! they are among the headers too), `key`, `headers`, `payload`. Bytes that are not UTF-8 are in base64, in `key_base64`,
-//! `value_base64` and `payload_base64`. Read are the same fields, and shorter forms for people: headers as an object, and any JSON
-//! value as payload. The log assigns offsets, epochs, positions and times itself. So those of the input are dropped, and its time becomes the
+//! `value_base64` and `payload_base64`. Read are the same fields, and shorter forms for people: headers as an object, any JSON
+//! value as payload, and `delay` for the seconds until a job is due. The log assigns offsets, epochs, positions and times itself. So those of the input are dropped, and its time becomes the
 //! header [`EVENT_TIME`], unless there is one.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::io::Write;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME};
+use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME, JOB_DELAY};
 use netchan_proto::{AsRecord, BorrowedRecord, ChannelName, NewRecord, Position, Record, Timestamp};
 use regex::bytes::{Captures, Regex};
 use serde::Deserialize;
@@ -113,7 +114,7 @@ pub(crate) fn string(out: &mut Vec<u8>, text: &str) {
 
 /// The fields that a line to be sent may have.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with a `payload`")]
 struct Line<'a> {
     #[serde(rename = "channel")]
     _channel: Option<IgnoredAny>,
@@ -143,6 +144,7 @@ struct Line<'a> {
     payload: Option<&'a RawValue>,
     #[serde(borrow)]
     payload_base64: Option<Cow<'a, str>>,
+    delay: Option<f64>,
 }
 
 /// Headers, as a list of objects or as one object.
@@ -194,13 +196,25 @@ impl<'de: 'a, 'a> Deserialize<'de> for Headers<'a> {
 #[derive(Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// Reads a line that is to be sent.
+/// Reads an object that is to be sent.
 ///
 /// # Errors
-/// Says what is wrong with it, on one line.
-#[cfg(test)]
-pub(crate) fn read(line: &[u8]) -> Result<NewRecord, String> {
-    read_with(line, |_| Ok(None)).map_err(|error| error.to_string())
+/// Says what is wrong with it, and in which field, on one line.
+pub fn read(object: &[u8]) -> Result<NewRecord, String> {
+    // Serde would take an array for the fields in their order.
+    if object.trim_ascii_start().starts_with(b"[") {
+        return Err("it is an array, and not an object with a `payload`".to_owned());
+    }
+    read_with(object, |_| Ok(None)).map_err(|error| {
+        let mut json = serde_json::Deserializer::from_slice(object);
+        match serde_path_to_error::deserialize::<_, Line<'_>>(&mut json) {
+            Err(found) if found.inner().is_data() && found.path().iter().len() > 0 => {
+                // The names of headers are not tracked.
+                format!("{error}, in `{}`", found.path().to_string().trim_end_matches(".?"))
+            }
+            _ => error.to_string(),
+        }
+    })
 }
 
 /// Reads a line that is to be sent. Its event time is the first of: the header, the field `event_time`, what the function
@@ -239,6 +253,13 @@ pub(crate) fn read_with(
                 );
             }
         };
+    }
+    if let Some(seconds) = line.delay {
+        if record.headers().get(JOB_DELAY).is_some() {
+            return Err("it has both `delay` and the header `job-delay`".into());
+        }
+        let delay = Duration::try_from_secs_f64(seconds).map_err(|_| "`delay` is no number of seconds")?;
+        record = record.delay(delay);
     }
     if !has_event_time {
         let given = match &line.event_time {

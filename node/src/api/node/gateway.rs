@@ -27,6 +27,12 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.settings.bucket.is_some() && !self.0.node().has_directory()
     }
 
+    /// Returns true once a shutdown has begun. A worker that ends then may have left jobs.
+    #[doc(hidden)]
+    pub fn is_shutting_down(&self) -> bool {
+        self.0.is_draining()
+    }
+
     /// Direct access to the logs, while this node serves them itself.
     #[doc(hidden)]
     pub fn gateway(&self) -> Option<Gateway> {

@@ -99,7 +99,9 @@ impl<Rt> Job<Rt> {
         self.queue.is_sealed()
     }
 
-    pub(super) fn renew_until_answered(&self) {
+    /// Has the leases of all this worker's jobs renewed, as [`run`](super::Worker::run) does.
+    #[doc(hidden)]
+    pub fn renew_until_answered(&self) {
         self.queue.renew_leases();
     }
 
@@ -269,6 +271,24 @@ impl<Rt: Runtime> Job<Rt> {
     /// Like [`done`](Self::done).
     pub fn later(self, delay: Duration) -> Rt::Output<Result<(), Error>> {
         self.settled(JobMessage::Later(self.job.record.offset.0, self.job.attempt, delay))
+    }
+
+    /// Like [`reject`](Self::reject), but it waits for the effect.
+    ///
+    /// # Cancel safety
+    /// Like [`done`](Self::done).
+    #[doc(hidden)]
+    pub fn give_up(self, reason: impl fmt::Display) -> Rt::Output<Result<(), Error>> {
+        self.settled(JobMessage::Rejected(self.offset.0, self.attempt(), reason.to_string()))
+    }
+
+    /// Has the job handed out again at once. This attempt does not count.
+    ///
+    /// # Cancel safety
+    /// Like [`done`](Self::done).
+    #[doc(hidden)]
+    pub fn give_back(self) -> Rt::Output<Result<(), Error>> {
+        self.settled(self.returned())
     }
 
     fn settled(&self, answer: JobMessage) -> Rt::Output<Result<(), Error>> {

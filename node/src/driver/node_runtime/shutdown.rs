@@ -165,6 +165,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         result.await?
     }
 
+    pub(crate) fn is_draining(&self) -> bool {
+        lock(&self.shutdown.state).draining.is_some()
+    }
+
     /// Tells workers to begin no more jobs, and returns their queues.
     fn drain_workers(&self) -> Vec<Arc<dyn HoldsJobs>> {
         let mut state = lock(&self.shutdown.state);

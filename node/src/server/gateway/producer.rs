@@ -74,7 +74,7 @@ impl LogProducer {
     /// Returns the offset after the records, once they are durable. `block` runs a job on a thread that may block.
     pub async fn append<F: Future<Output = Result<(), Error>>>(
         &mut self,
-        records: &[&[u8]],
+        records: &[impl AsRecord],
         if_next: Option<Offset>,
         block: impl Fn(Checkpoint) -> F,
     ) -> Result<Offset, Error> {
