@@ -87,6 +87,7 @@ impl HttpPort {
         }
         let service = self.service.insert(builder.open()?);
         read_keys(args, service)?;
+        service.set_public(&args.http_public)?;
         metrics.0.iter().for_each(|metrics| service.report_to(metrics));
         server
             .serve(service.clone())

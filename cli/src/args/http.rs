@@ -30,6 +30,17 @@ pub(crate) struct Http {
         hide_short_help = true
     )]
     pub(crate) http_origin: Vec<String>,
+    /// Let anybody read the channels that match this pattern over --http; can be repeated
+    ///
+    /// Caches such as Varnish may then share the responses. See docs/caches.md.
+    #[arg(
+        long,
+        value_name = "PATTERN",
+        env = "NETCHAN_HTTP_PUBLIC",
+        value_delimiter = ',',
+        hide_short_help = true
+    )]
+    pub(crate) http_public: Vec<String>,
     /// Accept JSON Web Tokens that are signed with a key in this file
     ///
     /// `netchan token --file FILE` adds a key, and SIGHUP reads the file again. See docs/web-apps.md.
@@ -38,7 +49,7 @@ pub(crate) struct Http {
     /// Most connections to --http: by default 16384, or a sixth of the limit of open files
     #[arg(long, value_name = "N", env = "NETCHAN_HTTP_CONNECTIONS", value_parser = clap::value_parser!(u32).range(8..), hide_short_help = true)]
     pub(crate) http_connections: Option<u32>,
-    /// Time that a long poll waits for records: 100ms to 1h, by default 20s
+    /// Time that a long poll waits for records or jobs: 100ms to 1h, by default 20s
     #[arg(long, value_name = "TIME", env = "NETCHAN_HTTP_LONG_POLL", value_parser = duration, hide_short_help = true)]
     pub(crate) http_long_poll: Option<Duration>,
 }

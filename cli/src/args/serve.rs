@@ -18,6 +18,7 @@ Examples:
   netchan serve --listen 0.0.0.0:4747 --tls-ca ca.pem --tls-cert build7.pem --tls-key build7.key
   netchan serve --http 127.0.0.1:4437         # for browsers and curl
   netchan serve --http 127.0.0.1:4437 --http-origin http://localhost:5173 --http-long-poll 5s
+  netchan serve --http 127.0.0.1:4437 --token-file token --http-public 'scores/**'
   netchan serve --http 127.0.0.1:4437 --http-jwt-file jwt.key --http-connections 500
   netchan serve --http 0.0.0.0:4437 --token-file token --http-cert build7.pem --http-key build7.key
   netchan serve --metrics 127.0.0.1:9747      # for Prometheus: http://127.0.0.1:9747/metrics

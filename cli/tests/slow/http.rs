@@ -59,6 +59,7 @@ fn wrong_options_are_explained() {
         ("127.0.0.1:0 --http-cert node.pem", 1, "--http-key"),
         (&format!("127.0.0.1:0 {TLS}"), 1, "cannot use node.pem"),
         ("127.0.0.1:0 --listen none --http-origin app.example.com", 1, "not an origin"),
+        ("127.0.0.1:0 --listen none --http-public a@0", 1, "cannot be public"),
         ("127.0.0.1:0 --listen none --http-long-poll 2h", 1, "an hour"),
         ("127.0.0.1:0 --listen none --http-jwt-file missing", 1, "--http-jwt-file"),
         ("127.0.0.1:0 --listen none --http-jwt-file /dev/null", 1, "1 to 16 keys"),

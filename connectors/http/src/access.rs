@@ -15,6 +15,7 @@ use netchan::{ChannelName, Error, ErrorKind, Node, Permissions, Rights};
 use netchan_proto::Token;
 
 use crate::jwt::{Grant, Keys};
+use crate::public::Public;
 use crate::response::{Refusal, Response, WithHeaders, empty};
 
 /// The clients that can reach the server. The server puts this into the extensions of each request.
@@ -191,6 +192,8 @@ pub(crate) struct Client {
     credential: Credential,
     exposure: Exposure,
     trusts_host: bool,
+    /// Set for a read that needs no rights while its channel is public.
+    public: Option<Arc<Public>>,
 }
 
 impl Client {
@@ -204,7 +207,33 @@ impl Client {
             credential: Credential::of(request, node, keys),
             exposure,
             trusts_host,
+            public: None,
         }
+    }
+
+    /// The client reads a public channel. The page of a site that is not allowed has no other rights, also on a node without a token.
+    pub(crate) fn reading_public(mut self, public: &Arc<Public>, is_other_site: bool) -> Client {
+        if is_other_site {
+            self.credential = Credential::Refused("the node does not allow this page's origin".to_owned());
+        }
+        Client { public: Some(Arc::clone(public)), ..self }
+    }
+
+    /// From here on the client needs its own right to read. `what` names the reason for the reader of a public channel.
+    pub(crate) fn require_own_right(&mut self, channel: &ChannelName, what: &str) -> Result<(), Refusal> {
+        match self.public.take() {
+            Some(_) => self.require(Permissions::READ, channel).map_err(|refusal| {
+                let why = refusal.json()["message"].as_str().unwrap_or_default();
+                let message = format!("the channel is public, but {what} is not; {why}");
+                refusal.field("message", message)
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns true if anybody may have the response.
+    pub(crate) fn is_reading_public(&self, channel: &ChannelName) -> bool {
+        self.public.as_ref().is_some_and(|public| public.has(channel))
     }
 
     /// Keeps only the rights to one channel. Each pattern would take kilobytes for as long as a live read lasts.
@@ -219,9 +248,12 @@ impl Client {
         matches!(self.credential, Credential::Signed(_))
     }
 
-    /// The time until its token expires.
+    /// The time until its token expires, if it needs that.
     pub(crate) fn time_left(&self) -> Duration {
-        if let Credential::Signed(grant) = &self.credential { grant.time_left() } else { Duration::MAX }
+        match (&self.credential, &self.public) {
+            (Credential::Signed(grant), None) => grant.time_left(),
+            _ => Duration::MAX,
+        }
     }
 
     pub(crate) fn rights(&self) -> Result<Rights, Refusal> {
@@ -260,6 +292,9 @@ impl Client {
     }
 
     pub(crate) fn require(&self, needed: Permissions, channel: &ChannelName) -> Result<(), Refusal> {
+        if Permissions::READ.has(needed) && self.is_reading_public(channel) {
+            return Ok(());
+        }
         match self.rights()?.on(channel).lacking(needed) {
             Permissions::NONE => Ok(()),
             lacking => {

@@ -3,14 +3,18 @@
 
 mod access;
 mod cache;
+mod fields;
+mod jobs;
 mod jwt;
 mod limits;
 mod listen;
+mod lock;
 #[doc(hidden)]
 pub mod members;
 mod metrics;
 mod overview;
 mod page;
+mod public;
 mod response;
 mod server;
 mod service;

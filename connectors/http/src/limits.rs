@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Connections of a server, unless the program sets another number.
 pub(crate) const MAX_CONNECTIONS: usize = 16_384;
-/// Patterns in a signed token.
+/// Patterns in a signed token, and of public channels.
 pub(crate) const MAX_PATTERNS: usize = 64;
 /// Keys for signed tokens, and the least bytes of each (RFC 7518, section 3.2).
 pub(crate) const MAX_KEYS: usize = 16;
@@ -21,6 +21,15 @@ pub(crate) const VALUE_MEMORY: usize = 128 << 20;
 pub(crate) const MAX_HISTORY: usize = 2 * MAX_BODY;
 /// Lookups in one channel at the same time. Each may hold a whole history, and further ones wait.
 pub(crate) const LOOKUPS: usize = 8;
+/// Jobs in one take, and answers in one request.
+pub(crate) const MAX_JOBS: u32 = 1000;
+/// A take gets no more jobs once it has this many bytes.
+pub(crate) const JOB_PAGE: usize = 8 << 20;
+/// Jobs that all clients together have and have not answered, and their bytes.
+pub(crate) const MAX_OPEN_JOBS: usize = 65_536;
+pub(crate) const JOB_MEMORY: usize = 128 << 20;
+/// Groups whose jobs clients take at the same time. Each has a connection to the node.
+pub(crate) const MAX_WORKERS: usize = 1024;
 /// Bytes of a media type, of `Stream-Seq` and of `Producer-Id`. A note has room for one of them.
 pub(crate) const MAX_TEXT: usize = 200;
 /// The answer to a long poll takes no more records once it has this many bytes. Longer responses are sent in such parts.

@@ -122,6 +122,11 @@ impl Refusal {
         Refusal::new(StatusCode::BAD_REQUEST, "invalid", message)
     }
 
+    /// A parameter or a field of the body is unknown, missing or invalid.
+    pub(crate) fn wrong(field: &str, why: impl Display) -> Refusal {
+        Refusal::invalid(format!("{field}: {why}")).field("field", field)
+    }
+
     pub(crate) fn conflict(message: impl Display) -> Refusal {
         Refusal::new(StatusCode::CONFLICT, "conflict", message)
     }
@@ -187,6 +192,7 @@ impl From<Error> for Refusal {
             | ErrorKind::Exists
             | ErrorKind::Content
             | ErrorKind::Denied
+            | ErrorKind::TooManyCursors
             | ErrorKind::Conflict { .. } => Refusal::conflict(error),
             ErrorKind::NoIndex => {
                 let message =

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::SetOnce;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tower_service::Service as _;
 
 use crate::access::{Exposure, is_proxied};
@@ -150,12 +150,20 @@ impl Server {
 
     /// Stops listening, ends live reads, and gives other requests up to `deadline` to finish. Call it before the node's shutdown.
     ///
+    /// If clients have jobs, it first waits for their answers, for up to half of the time. The other jobs go back to the node.
+    ///
     /// # Cancel safety
     /// Dropping the future closes all connections.
     pub async fn shutdown(mut self, deadline: Duration) {
+        let (service, began) = (self.shared.service.get(), Instant::now());
+        if let Some(queues) = service.map(Service::queues) {
+            queues.stop();
+            let _ = timeout(deadline / 2, queues.all_answered()).await;
+        }
         let _ = self.shared.stopping.set(()); // this is its only value
-        self.shared.service.get().inspect(|service| service.end_live_reads());
-        let _ = timeout(deadline, &mut self.task).await;
+        service.inspect(|service| service.end_live_reads());
+        let _ = timeout(deadline.saturating_sub(began.elapsed()), &mut self.task).await;
+        service.inspect(|service| service.queues().close());
     }
 }
 

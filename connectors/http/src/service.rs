@@ -12,17 +12,19 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Method, Request, Version};
+use hyper::{Method, Request, StatusCode, Version};
 use netchan::{ChannelName, Error, ErrorKind, Node, Permissions};
 use percent_encoding::percent_decode_str;
 
-use crate::access::{Client, Origins, preflight};
+use crate::access::{self, Client, Origins, preflight};
+use crate::jobs::{Call, Queues};
 use crate::jwt::Keys;
 use crate::limits::LONG_POLL;
 use crate::metrics::{MetricsServer, Monitor, Traffic, health, ready};
 use crate::overview::Overview;
 use crate::page;
-use crate::response::{Body, Refusal, Response, WithHeaders};
+use crate::public::Public;
+use crate::response::{Body, JSON, Refusal, Response, WithHeaders, typed};
 use crate::slots::Crowded;
 use crate::stream::{EXPOSED, Streams, Upload, discard};
 
@@ -54,7 +56,7 @@ impl ServiceBuilder {
         self
     }
 
-    /// How long a long poll waits for records. The default is 20 seconds.
+    /// How long a long poll waits for records or jobs. The default is 20 seconds.
     pub fn long_poll(self, long_poll: Duration) -> ServiceBuilder {
         ServiceBuilder { long_poll, ..self }
     }
@@ -76,7 +78,9 @@ impl ServiceBuilder {
             monitor: Monitor::new(&node, Some(traffic.clone())),
             overview: Overview::new(&node),
             streams: Streams::new(&node, long_poll, traffic.live_reads.clone()),
+            queues: Queues::start(&node, long_poll),
             keys: Arc::default(),
+            public: Arc::default(),
             traffic,
             node,
         })))
@@ -90,7 +94,11 @@ impl Service {
     }
 
     /// Ends long polls and event streams, also later ones, so that a server can stop gracefully. Their clients connect again.
+    ///
+    /// It also hands out no more jobs. Those that are not answered go back when the last clone is dropped, so drop it before the node's
+    /// shutdown.
     pub fn end_live_reads(&self) {
+        self.0.queues.stop();
         self.0.streams.end_live_reads();
     }
 
@@ -105,6 +113,17 @@ impl Service {
         self.0.keys.set(keys.into_iter().map(|key| key.as_ref().into()).collect())
     }
 
+    /// Lets anybody read the streams of the channels that match these patterns, and lets caches share the responses. `docs/caches.md`
+    /// has the rules.
+    ///
+    /// A later call replaces the patterns. Readers without the right then get no more records, but caches keep theirs for a minute.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] for an invalid pattern, or more than 64. The patterns from before then remain.
+    pub fn set_public(&self, patterns: impl IntoIterator<Item: AsRef<str>>) -> Result<(), Error> {
+        self.0.public.set(&patterns.into_iter().collect::<Vec<_>>())
+    }
+
     /// Has `server` report on the node and on this service. Call it in place of [`MetricsServer::serve`].
     pub fn report_to(&self, server: &MetricsServer) {
         server.serve_monitor(self.0.monitor.clone());
@@ -112,6 +131,10 @@ impl Service {
 
     pub(crate) fn is_open_to_all(&self) -> bool {
         self.0.node.rights(None).is_some() && self.0.keys.is_empty()
+    }
+
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.0.queues
     }
 
     pub(crate) fn traffic(&self) -> &Traffic {
@@ -145,15 +168,19 @@ struct Routes {
     node: Node,
     origins: Origins,
     keys: Arc<Keys>,
+    public: Arc<Public>,
     traffic: Traffic,
     monitor: Monitor,
     overview: Overview,
     streams: Streams,
+    queues: Arc<Queues>,
 }
 
 impl Routes {
     async fn respond(self: Arc<Self>, request: Parts, mut body: Upload) -> Result<Response, Infallible> {
-        let mut response = self.route(&request, &mut body).await.unwrap_or_else(Refusal::into_response);
+        let is_public = self.is_public_read(&request);
+        let routed = self.route(&request, &mut body, is_public).await;
+        let mut response = routed.unwrap_or_else(Refusal::into_response);
         if !response.status().is_success() && !discard(&request, body) && request.version <= Version::HTTP_11
         {
             response = response.with(header::CONNECTION, "close");
@@ -164,14 +191,17 @@ impl Routes {
             (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
             (const { HeaderName::from_static("cross-origin-resource-policy") }, "same-origin"),
             (header::CACHE_CONTROL, "no-store"),
-            (header::VARY, "Origin"),
         ];
         // All but the first are about bodies and caches, and would only slow appends down.
         let is_bare = request.method == Method::POST && response.body().is_end_stream();
         for (name, value) in defaults.into_iter().take(if is_bare { 1 } else { usize::MAX }) {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
-        if let Some(origin) = self.origins.allowed(&request) {
+        if !is_bare && !is_public {
+            response.headers_mut().entry(header::VARY).or_insert(HeaderValue::from_static("Origin"));
+        }
+        // A cache may give a public response to the page of any site, and some caches ignore `Vary`.
+        if let Some(origin) = if is_public { Some("*") } else { self.origins.allowed(&request) } {
             response = response
                 .with(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin)
                 .with(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED)
@@ -181,8 +211,24 @@ impl Routes {
         Ok(response)
     }
 
-    async fn route(&self, request: &Parts, body: &mut Upload) -> Result<Response, Refusal> {
-        self.origins.check(request)?;
+    /// Returns true for a read of a public channel's stream, and for a browser's question whether it may make one.
+    fn is_public_read(&self, request: &Parts) -> bool {
+        let method = match request.method {
+            Method::OPTIONS => access::header(request, header::ACCESS_CONTROL_REQUEST_METHOD),
+            _ => Some(request.method.as_str()),
+        };
+        let name = || {
+            let path = percent_decode_str(request.uri.path()).decode_utf8().ok()?;
+            ChannelName::new(path.strip_prefix("/v1/stream/")?).ok()
+        };
+        matches!(method, Some("GET" | "HEAD")) && name().is_some_and(|name| self.public.has(&name))
+    }
+
+    async fn route(&self, request: &Parts, body: &mut Upload, is_public: bool) -> Result<Response, Refusal> {
+        let is_other_site = match self.origins.check(request) {
+            Err(refusal) if !is_public => return Err(refusal),
+            checked => checked.is_err(),
+        };
         if request.method == Method::OPTIONS {
             return Ok(preflight(request));
         }
@@ -191,18 +237,36 @@ impl Routes {
         let channel =
             |prefix| path.strip_prefix(prefix).map(|name| ChannelName::new(name).map_err(Refusal::invalid));
         let client = Client::of(request, &self.node, &self.origins, &self.keys);
-        let admit = || match request.method == Method::GET && request.extensions.get::<Crowded>().is_some() {
-            true => Err(Refusal::unavailable("the node has too many readers; try again")),
-            false => Ok(()),
+        let admit = || match request.extensions.get::<Crowded>() {
+            Some(_) if request.method != Method::HEAD => {
+                Err(Refusal::unavailable("the node has too many readers; try again"))
+            }
+            _ => Ok(()),
         };
         if let Some(name) = channel("/v1/stream/").transpose()? {
             admit()?;
+            let client = if is_public { client.reading_public(&self.public, is_other_site) } else { client };
             return self.streams.respond(client.for_channel(&name), name, request, body).await;
         }
+        // The futures of the other routes are large, and each append would have to copy that room.
         if let Some(name) = channel("/v1/key/").transpose()? {
             admit()?;
-            // Its future is large, and each append would have to copy that room.
             return Box::pin(self.streams.respond_for_key(client, name, request, body)).await;
+        }
+        if let Some(name) = channel("/v1/records/").transpose()? {
+            return Box::pin(self.streams.append_records(client, name, request, body)).await;
+        }
+        if let Some(name) = channel("/v1/cursor/").transpose()? {
+            return Box::pin(self.streams.respond_for_cursor(client, name, request, body)).await;
+        }
+        let (queues, streams) = (&*self.queues, &self.streams);
+        if let Some(name) = channel("/v1/jobs/").transpose()? {
+            admit()?;
+            let client = client.for_channel(&name);
+            return Box::pin(Call { queues, streams, client, name }.take(request, body)).await;
+        }
+        if let Some(name) = channel("/v1/answers/").transpose()? {
+            return Box::pin(Call { queues, streams, client, name }.answer(request, body)).await;
         }
         if !matches!(request.method, Method::GET | Method::HEAD) {
             return Err(Refusal::method("GET, HEAD"));
@@ -220,6 +284,7 @@ impl Routes {
             "/metrics" => {
                 Err(Refusal::forbidden("metrics need the rights `read` and `status` for all channels"))
             }
+            "/v1/openapi.json" => Ok(typed(StatusCode::OK, JSON, include_str!("openapi.json"))),
             "/v1/node" => self.overview.get(&client, request.uri.query().unwrap_or_default()).await,
             path => page::get(path)
                 .ok_or_else(|| Refusal::not_found("there is no such path; channels are at /v1/stream/NAME")),

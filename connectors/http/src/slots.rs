@@ -92,8 +92,11 @@ impl Slot {
     /// Returns false if the connection must not stay open after this request.
     pub(crate) fn admits<B>(&self, request: &Request<B>) -> bool {
         self.is_used.store(true, Ordering::Relaxed);
-        let is_reader = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
-            && !matches!(request.uri().path(), "/healthz" | "/ready" | "/metrics");
+        let path = request.uri().path();
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
+            && !matches!(path, "/healthz" | "/ready" | "/metrics");
+        // Workers wait in long polls too, and must leave connections for those who send the jobs.
+        let is_reader = is_read || path.starts_with("/v1/jobs/");
         let take =
             || Arc::clone(&self.slots.readers).try_acquire_owned().ok().or_else(|| self.slots.refuse());
         !is_reader

@@ -8,14 +8,18 @@ use std::sync::atomic::Ordering;
 use hyper::StatusCode;
 use hyper::header::IF_MATCH;
 use hyper::http::request::Parts;
-use netchan::{Error, ErrorKind, Offset, Permissions, Position, ProducerId, Sender};
+use netchan::{
+    AsRecord, Error, ErrorKind, NewRecord, Offset, Permissions, Position, ProducerId, RecordRef, Sender,
+};
 
-use super::channel::{Channel, Found, State, lock};
+use super::channel::{Channel, Found, State};
+use super::chunk::validate_json;
 use super::headers::{
     self, CLOSED, MediaType, NEXT_OFFSET, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_SEQ, StreamOffset,
 };
 use super::notes::{self, Progress};
-use super::upload::Payload;
+use super::upload::{Payload, wrong_record};
+use crate::lock::lock;
 use crate::response::{Refusal, Response, WithHeaders, empty};
 
 pub(super) struct Append {
@@ -184,13 +188,16 @@ impl Append {
         self.finish(status, channel, found, &self.progress, next).await.map_err(unfinished)
     }
 
-    fn records<'a>(&self, state: &State, payload: &'a Payload) -> Result<Vec<&'a [u8]>, Refusal> {
+    fn records<'a>(&self, state: &State, payload: &'a Payload) -> Result<Vec<RecordRef<'a>>, Refusal> {
         if payload.is_empty() {
             return if self.progress.closes {
                 Ok(Vec::new())
             } else {
                 Err(Refusal::invalid("the body is empty"))
             };
+        }
+        if !payload.whole_records.is_empty() {
+            return checked(&payload.whole_records, state);
         }
         state.accept_keyless()?;
         let own = &state.config.media_type;
@@ -200,7 +207,10 @@ impl Append {
             Some(given) if given.is_json_lines() && own.is_json() => payload.json_lines()?,
             Some(_) => return Err(Refusal::conflict(own.advice())),
         };
-        if records.is_empty() { Err(Refusal::invalid("the body has no records")) } else { Ok(records) }
+        if records.is_empty() {
+            return Err(Refusal::invalid("the body has no records"));
+        }
+        Ok(records.into_iter().map(|payload| RecordRef { payload, ..RecordRef::default() }).collect())
     }
 
     /// Checks the request's conditions. Returns the offset that its first record must get.
@@ -208,7 +218,7 @@ impl Append {
         &self,
         channel: &Channel,
         Found { state, info }: &Found,
-        records: &[&[u8]],
+        records: &[RecordRef<'_>],
     ) -> Result<Option<Offset>, Failure> {
         if self.progress.closes && state.is_unsealable {
             return Err(Refusal::conflict("the channel can never be closed").into());
@@ -260,6 +270,28 @@ impl Append {
     }
 }
 
+/// Refuses whole records that the channel cannot take, or that would stop its readers.
+fn checked<'a>(records: &'a [NewRecord], state: &State) -> Result<Vec<RecordRef<'a>>, Refusal> {
+    let is_json = state.config.media_type.is_json();
+    let check = |(index, record): (usize, &'a NewRecord)| {
+        let (is_deletion, record) = (record.headers().is_deletion(), record.as_record());
+        record.check().map_err(|why| wrong_record(index, why))?;
+        if record.key.is_none() {
+            state.accept_keyless()?;
+        }
+        if is_json && !(is_deletion && record.key.is_some() && record.payload.is_empty()) {
+            validate_json(record.payload).map_err(|why| {
+                wrong_record(
+                    index,
+                    format!("the channel needs JSON, but the text of `payload` is none ({why})"),
+                )
+            })?;
+        }
+        Ok(record)
+    };
+    records.iter().enumerate().map(check).collect()
+}
+
 /// A status below 500 would say that nothing was stored.
 fn unfinished(error: Error) -> Failure {
     Refusal::unavailable(format!("any records are stored, but the rest of the request has failed: {error}"))
@@ -309,7 +341,7 @@ fn repeated<'a>(
 async fn store_plain(
     channel: &Channel,
     state: &State,
-    records: &[&[u8]],
+    records: &[RecordRef<'_>],
     if_next: Option<Offset>,
 ) -> Result<Position, Error> {
     if !channel.node.is_holder() {
@@ -325,7 +357,7 @@ async fn store_plain(
 }
 
 /// Returns the offset after the records, once they are durable.
-async fn send(sender: &Sender, records: &[&[u8]]) -> Result<Offset, Error> {
+async fn send(sender: &Sender, records: &[RecordRef<'_>]) -> Result<Offset, Error> {
     let next = if let [record] = records {
         // Unlike an append, it shares its batch with other requests.
         let sent = sender.send(*record).await?;

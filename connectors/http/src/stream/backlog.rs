@@ -10,10 +10,11 @@ use hyper::header::CONTENT_LENGTH;
 use netchan::Start;
 use tokio::time::Instant;
 
-use super::channel::{Found, State, lock};
+use super::channel::{Found, State};
 use super::read::Read;
 use super::reader::{Reader, Stop};
 use crate::limits::{CHUNK, HEARTBEAT, MEASURING};
+use crate::lock::lock;
 use crate::response::{Body, Refusal, Response, WithHeaders, typed};
 
 impl Read {

@@ -3,7 +3,7 @@
 //! Native programs can seal, delete and create the channel at any time. So the state belongs to a log's id, and requests check that id.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use hyper::StatusCode;
@@ -20,10 +20,11 @@ use super::headers::MediaType;
 use super::key::Lookups;
 use super::notes::{self, Config, Expiry};
 use super::writer::{Producer, Writer, Writers};
+use crate::lock::lock;
 use crate::response::{JSON, Refusal};
 
 /// How long a request waits for a program that is taking over the data directory.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause between two attempts to reach that program.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long the state stays in memory after a request.
@@ -73,8 +74,7 @@ pub(super) struct State {
 impl State {
     /// Refuses records without a key before the log does, which would end a sender that has a connection.
     pub(super) fn accept_keyless(&self) -> Result<(), Refusal> {
-        let message =
-            "the channel keeps the latest record of each key, so PUT each value to /v1/key/NAME?key=KEY";
+        let message = "the channel keeps the latest record of each key, so each needs one: use /v1/key/NAME?key=KEY or /v1/records/NAME";
         if self.is_latest { Err(Refusal::new(StatusCode::CONFLICT, "needs_key", message)) } else { Ok(()) }
     }
 }
@@ -329,11 +329,6 @@ pub(super) async fn open_in(
         }
         tokio::time::sleep(PAUSE).await;
     }
-}
-
-/// No code panics while it holds one of these locks.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ impl Events {
         }
         self.is_up_to_date = matches!(stop, Stop::UpToDate);
         let goes_on = matches!(stop, Stop::Partial | Stop::UpToDate) && !read.stopping.initialized();
-        Ok((encode(&data, read.reader.position, &stop, read.query.next_cursor()), goes_on))
+        Ok((encode(&data, read.reader.position, &stop, read.query.next_cursor(None)), goes_on))
     }
 }
 

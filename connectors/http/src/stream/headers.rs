@@ -4,7 +4,7 @@ use std::fmt;
 
 use hyper::header::{CONTENT_TYPE, HeaderName};
 use hyper::http::request::Parts;
-use netchan::{Offset, Position};
+use netchan::{Epoch, Offset, Position};
 
 use crate::limits::MAX_TEXT;
 use crate::response::{JSON, Refusal};
@@ -39,6 +39,11 @@ impl StreamOffset {
             .ok()
             .filter(|position| position.offset != Offset::NONE)
             .ok_or_else(|| Refusal::invalid("an offset is -1, now, or a value of Stream-Next-Offset"))
+    }
+
+    /// Offset 0 is valid with any epoch here, but conditions and receivers take only the first.
+    pub(super) fn exact(position: Position) -> Position {
+        if position.offset == Offset::ZERO { Position { epoch: Epoch(0), ..position } } else { position }
     }
 }
 

@@ -10,8 +10,8 @@
 //! | `disk` | the threads for calls that block |
 //! | `source`, `filter`, `chunk`, `reader`, `memory` | the records of a read |
 //! | `read`, `backlog`, `events`, `text` | GET and HEAD |
-//! | `create`, `append` | PUT and POST |
-//! | `key` | the route `/v1/key/NAME`, which shares all that state |
+//! | `create`, `append` | PUT and POST, and `/v1/records/NAME` |
+//! | `key`, `cursor` | the routes `/v1/key/NAME` and `/v1/cursor/NAME`, which share all that state |
 //! | `fuzzing` | entry points for the fuzz targets |
 
 mod append;
@@ -19,6 +19,7 @@ mod backlog;
 mod channel;
 mod chunk;
 mod create;
+mod cursor;
 mod disk;
 mod events;
 mod filter;
@@ -41,12 +42,14 @@ use std::time::Duration;
 
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use netchan::{ChannelName, Node, Permissions};
+use netchan::{ChannelName, ErrorKind, Node, Permissions};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::append::Append;
+use self::channel::Channel;
+pub(crate) use self::channel::PATIENCE;
 use self::create::Create;
 pub(crate) use self::headers::EXPOSED;
 use self::query::Query;
@@ -55,6 +58,7 @@ use self::registry::Registry;
 use self::upload::Payload;
 pub(crate) use self::upload::{Upload, discard};
 use crate::access::Client;
+use crate::fields::Parameters;
 use crate::limits::{BODY_MEMORY, TIMEOUT, VALUE_MEMORY};
 use crate::response::{Refusal, Response, empty};
 
@@ -107,10 +111,7 @@ impl Streams {
             Method::POST => {
                 let append = Append::parse(request)?;
                 let (channel, payload) = (open(append.needs())?, read_body(body).await?);
-                match in_time(append.try_plain(&channel, &payload)).await? {
-                    Some(response) => Ok(response),
-                    None => to_the_end(async move { append.run(&channel, &payload).await }).await,
-                }
+                store(append, channel, payload).await
             }
             Method::DELETE => {
                 let channel = open(Permissions::DELETE)?;
@@ -119,6 +120,59 @@ impl Streams {
             }
             _ => Err(Refusal::method("GET, HEAD, PUT, POST, DELETE")),
         }
+    }
+
+    /// An append whose body has whole records. With a parameter of the stream, an earlier release would store that body as a payload.
+    pub(crate) async fn append_records(
+        &self,
+        client: Client,
+        name: ChannelName,
+        request: &Parts,
+        body: &mut Upload,
+    ) -> Result<Response, Refusal> {
+        if request.method != Method::POST {
+            return Err(Refusal::method("POST"));
+        }
+        refuse_unsupported(&name, request)?;
+        Parameters::parse(request, &[])?;
+        let append = Append::parse(request)?;
+        client.require(append.needs(), &name)?;
+        let permit = || client.require(Permissions::PUBLISH, &name);
+        let payload = Payload::read(request, body, &self.body_memory, permit).await?;
+        store(append, self.registry.get(&name)?, payload.into_whole_records()?).await
+    }
+
+    pub(crate) async fn respond_for_cursor(
+        &self,
+        client: Client,
+        name: ChannelName,
+        request: &Parts,
+        body: &mut Upload,
+    ) -> Result<Response, Refusal> {
+        client.require(cursor::needs(request)?, &name)?;
+        let (channel, payload) = (self.registry.get(&name)?, self.read_body(request, body).await?);
+        in_time(cursor::respond(&channel, request, payload.text())).await
+    }
+
+    /// Reads the body of a request that has its rights.
+    pub(crate) async fn read_body(&self, request: &Parts, body: &mut Upload) -> Result<Payload, Refusal> {
+        Payload::read(request, body, &self.body_memory, || Ok(())).await
+    }
+
+    /// Fails unless this machine serves the channel. A worker would look for it on other members, with the rights of the node.
+    pub(crate) async fn check_exists(&self, name: &ChannelName) -> Result<(), Refusal> {
+        let channel = self.registry.get(name)?;
+        match channel.node.info(&channel.target).await {
+            Err(error) if !matches!(error.kind(), ErrorKind::Partitioned { .. }) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn store(append: Append, channel: Arc<Channel>, payload: Payload) -> Result<Response, Refusal> {
+    match in_time(append.try_plain(&channel, &payload)).await? {
+        Some(response) => Ok(response),
+        None => to_the_end(async move { append.run(&channel, &payload).await }).await,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use hyper::Version;
 use hyper::header::IF_NONE_MATCH;
 use hyper::http::request::Parts;
-use netchan::Start;
+use netchan::{CursorName, Offset, Start};
 use netchan_formats::time::{self, When};
 
 use super::headers::StreamOffset;
@@ -15,6 +15,8 @@ use crate::response::Refusal;
 /// Cursors count intervals of this many seconds since 2024-10-09.
 const CURSOR_INTERVAL: u64 = 20;
 const CURSOR_EPOCH: u64 = 1_728_432_000;
+/// The cursor of a public channel rises by this for each record. Readers that were up to so many responses apart agree again after it.
+const CURSOR_STEP: u64 = 1024;
 /// The names of a read in lists of receivers. `page/consumers.js` knows both.
 pub(super) const PEER: &str = "this program";
 const PAGE_PEER: &str = "the web page";
@@ -36,6 +38,8 @@ pub(super) enum Format {
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) start: Start,
+    /// The node's cursor whose position takes the place of `start`, if it exists.
+    pub(super) from_cursor: Option<CursorName>,
     pub(super) live: Live,
     pub(super) format: Option<Format>,
     pub(super) filter: Option<String>,
@@ -71,15 +75,17 @@ impl Query {
             Some(_) => return Err(Refusal::invalid("format must be lines or records")),
         };
         let beginning = beginning(get("since")?, get("last")?)?;
+        let from_cursor = get("from_cursor")?.map(|name| CursorName::new(&name)).transpose();
+        let from_cursor = from_cursor.map_err(|why| Refusal::wrong("from_cursor", why))?;
         // Replacements for `EventSource` send the parameter, since a header would need a preflight request.
         let parameter = if live == Live::Events { get("lastEventId")? } else { None };
         let resumed = [header(request, "last-event-id"), parameter.as_deref()].into_iter().flatten();
         let resumed = resumed.filter(|_| live == Live::Events).find(|id| !id.is_empty());
         // Clients repeat the other parameters with each new offset, so the offset comes first.
         let start = match resumed.or(get("offset")?.as_deref()) {
-            None if live != Live::No && beginning.is_none() => {
+            None if live != Live::No && beginning.is_none() && from_cursor.is_none() => {
                 return Err(Refusal::invalid(
-                    "a live read needs a start: offset=now, offset=-1, since or last",
+                    "a live read needs a start: offset=now, offset=-1, since, last or from_cursor",
                 ));
             }
             None | Some("-1") => beginning.unwrap_or(Start::Earliest),
@@ -88,6 +94,7 @@ impl Query {
         };
         Ok(Query {
             start,
+            from_cursor: from_cursor.filter(|_| !matches!(start, Start::Resume(_))),
             live,
             format,
             filter: get("filter")?.filter(|filter| !filter.is_empty()),
@@ -99,10 +106,32 @@ impl Query {
         })
     }
 
-    /// The cursor for the client's next request. It only makes that URL new to caches.
-    pub(super) fn next_cursor(&self) -> u64 {
+    /// The part of the request that is not open to all in a public channel. It costs a scan, or tells of the node's other readers.
+    pub(super) fn private_part(&self) -> Option<&'static str> {
+        let parts = [
+            (self.filter.is_some(), "a filter"),
+            (matches!(self.start, Start::Time(_) | Start::Ago(_)), "a search by time"),
+            (self.from_cursor.is_some(), "a cursor"),
+        ];
+        parts.into_iter().find_map(|(is_there, what)| is_there.then_some(what))
+    }
+
+    /// The seconds for which a cache may keep the response for a public channel.
+    pub(super) fn shared_for(&self, has_records: bool) -> Option<u32> {
+        // The records after an exact offset never change. But a read without `live` promises all up to the present end.
+        let is_fixed = self.live == Live::LongPoll && matches!(self.start, Start::Resume(_));
+        // Unless an empty response is kept too, the readers that a cache has joined wait for the node in turn. Its next URL differs by the
+        // cursor, so they do not loop.
+        let seconds = if has_records { Some(60) } else { self.cursor.map(|_| 1) };
+        seconds.filter(|_| is_fixed)
+    }
+
+    /// The cursor for the client's next request, which makes that URL new to caches. With the `shared` end of a public channel, it is
+    /// the same for all readers that have got this far.
+    pub(super) fn next_cursor(&self, shared: Option<Offset>) -> u64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         (now.saturating_sub(CURSOR_EPOCH) / CURSOR_INTERVAL)
+            .saturating_add(shared.map_or(0, |end| end.0.saturating_mul(CURSOR_STEP)))
             .max(self.cursor.map_or(0, |given| given.saturating_add(1)))
     }
 }

@@ -12,6 +12,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
 use super::channel::{Channel, Found};
+use super::cursor;
 use super::headers::{CLOSED, EXPIRES_AT, NEXT_OFFSET, StreamOffset, TTL, UP_TO_DATE};
 use super::memory::{Budget, Share};
 use super::notes::Expiry;
@@ -96,10 +97,17 @@ impl Reads {
     pub(super) async fn get(
         &self,
         channel: Arc<Channel>,
-        query: Query,
-        client: Client,
+        mut query: Query,
+        mut client: Client,
     ) -> Result<Response, Refusal> {
+        if let Some(what) = query.private_part() {
+            client.require_own_right(&channel.name, what)?;
+        }
         let found = channel.find().await?;
+        if let Some(name) = &query.from_cursor {
+            query.start =
+                Box::pin(cursor::start(&channel, name, found.info.id)).await?.unwrap_or(query.start);
+        }
         channel.touch();
         let reader = Reader::open(&channel, &found, &query, query.start, Share::new(&self.memory)).await?;
         self.live.inc_by((query.live != Live::No).into());
@@ -171,8 +179,13 @@ impl Read {
             }
             response = response.with(ETAG, tag).with(CACHE_CONTROL, "private, no-cache");
         }
+        let is_public = self.client.is_reading_public(&self.channel.name);
+        if let Some(seconds) = self.query.shared_for(end.offset > self.start.offset).filter(|_| is_public) {
+            response = response.with(CACHE_CONTROL, format_args!("public, s-maxage={seconds}"));
+        }
         if self.query.live == Live::LongPoll && !is_closed {
-            response = response.with("stream-cursor", self.query.next_cursor());
+            response =
+                response.with("stream-cursor", self.query.next_cursor(is_public.then_some(end.offset)));
         }
         response
             .with(NEXT_OFFSET, StreamOffset(end))

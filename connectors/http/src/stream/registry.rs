@@ -8,10 +8,11 @@ use netchan::{ChannelName, Error, Node, Note};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::channel::{Channel, lock};
+use super::channel::Channel;
 use super::disk::Disk;
 use super::notes::{self, Config};
 use super::writer::MAX_KEPT;
+use crate::lock::lock;
 use crate::response::Refusal;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);

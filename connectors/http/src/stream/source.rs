@@ -5,10 +5,11 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
 use netchan::gateway::{DiskRead, LogReader, Next};
-use netchan::{Epoch, Error, Filter, LogId, Offset, Position, Receiver, ReceiverBuilder, RecordBatch, Start};
+use netchan::{Error, Filter, LogId, Position, Receiver, ReceiverBuilder, RecordBatch, Start};
 use tokio::task::coop::poll_proceed;
 
 use super::channel::{Channel, open_in};
+use super::headers::StreamOffset;
 
 /// Bytes that the node reads ahead for a receiver. They are wasted at the end of each response.
 const WINDOW: u64 = 512 << 10;
@@ -126,9 +127,8 @@ impl Source {
 }
 
 fn receiver(channel: &Channel, mut start: Start, filter: Option<&Filter>) -> ReceiverBuilder {
-    // Offset 0 is valid with any epoch, but a receiver would refuse the records of earlier ones.
-    if let Start::Resume(Position { offset: Offset::ZERO, epoch, .. }) = &mut start {
-        *epoch = Epoch(0);
+    if let Start::Resume(position) = &mut start {
+        *position = StreamOffset::exact(*position);
     }
     let builder = channel.receiver(start).window(WINDOW);
     if let Some(filter) = filter { builder.filter(filter.text()) } else { builder }

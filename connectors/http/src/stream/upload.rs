@@ -10,6 +10,8 @@ use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::header::{CONTENT_ENCODING, EXPECT};
 use hyper::http::request::Parts;
+use netchan::NewRecord;
+use netchan_formats::json;
 use netchan_proto::limits::MAX_BATCH_RECORDS;
 use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -49,8 +51,10 @@ pub(crate) fn discard(request: &Parts, mut body: Upload) -> bool {
 }
 
 /// A whole body, which counts towards the memory of all.
-pub(super) struct Payload {
+pub(crate) struct Payload {
     bytes: Vec<u8>,
+    /// They take the place of `bytes` for `/v1/records/`.
+    pub(super) whole_records: Vec<NewRecord>,
     memory: OwnedSemaphorePermit,
 }
 
@@ -79,7 +83,8 @@ impl Payload {
             false => Ok(()),
         };
         check_size(body.size_hint().lower())?;
-        let mut payload = Payload { bytes: Vec::new(), memory: reserve(OVERHEAD)? };
+        let mut payload =
+            Payload { bytes: Vec::new(), whole_records: Vec::new(), memory: reserve(OVERHEAD)? };
         let late = |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body arrives too slowly");
         let (mut deadline, mut due) = (Instant::now() + TIMEOUT, MIN_UPLOAD);
         while let Some(frame) = timeout_at(deadline, body.frame()).await.map_err(late)? {
@@ -101,8 +106,29 @@ impl Payload {
         Ok(payload)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.whole_records.is_empty()
+    }
+
+    pub(crate) fn text(&self) -> &[u8] {
+        without_byte_order_mark(&self.bytes)
+    }
+
+    /// Parses a body of records in JSON: an array of them, or any number with white space between them, such as lines.
+    pub(super) fn into_whole_records(self) -> Result<Payload, Refusal> {
+        let invalid = |error| Refusal::invalid(format!("the body is not JSON in UTF-8: {error}"));
+        let objects = if self.text().trim_ascii_start().starts_with(b"[") {
+            elements(self.text()).map_err(invalid)?
+        } else {
+            let values = serde_json::Deserializer::from_slice(self.text()).into_iter::<&RawValue>();
+            let values = values.take(MAX_BATCH_RECORDS + 1).map(|value| Ok(value?.get().as_bytes()));
+            Some(values.collect::<Result<Vec<_>, _>>().map_err(invalid)?)
+        };
+        let too_many = || Refusal::too_large(format!("a body has at most {MAX_BATCH_RECORDS} records"));
+        let objects = objects.filter(|objects| objects.len() <= MAX_BATCH_RECORDS).ok_or_else(too_many)?;
+        let parse = |(index, object)| json::read(object).map_err(|why| wrong_record(index, why));
+        let whole_records = objects.into_iter().enumerate().map(parse).collect::<Result<_, _>>()?;
+        Ok(Payload { bytes: Vec::new(), whole_records, ..self })
     }
 
     /// The body as the value of a key. Unlike in [`records`](Self::records), an array is one value.
@@ -150,14 +176,20 @@ impl Payload {
         if !text.trim_ascii_start().starts_with(b"[") {
             return Ok(vec![serde_json::from_slice::<&RawValue>(text).map_err(invalid)?.get().as_bytes()]);
         }
-        let mut json = serde_json::Deserializer::from_slice(text);
-        let records = json
-            .deserialize_seq(Elements)
-            .and_then(|records| json.end().map(|()| records))
-            .map_err(invalid)?;
-        records
+        elements(text)
+            .map_err(invalid)?
             .ok_or_else(|| Refusal::too_large(format!("an array has at most {MAX_BATCH_RECORDS} elements")))
     }
+}
+
+/// The elements of an array; `None` if they are too many for an append.
+fn elements(text: &[u8]) -> serde_json::Result<Option<Vec<&[u8]>>> {
+    let mut json = serde_json::Deserializer::from_slice(text);
+    json.deserialize_seq(Elements).and_then(|elements| json.end().map(|()| elements))
+}
+
+pub(super) fn wrong_record(index: usize, why: impl fmt::Display) -> Refusal {
+    Refusal::wrong(&format!("[{index}]"), format!("this record is invalid, so nothing was stored: {why}"))
 }
 
 /// Files from Windows may begin with one, which JSON does not allow.

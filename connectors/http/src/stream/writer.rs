@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use netchan::gateway::LogProducer;
-use netchan::{Error, Note, Offset, ProducerId, Sender};
+use netchan::{Error, Note, Offset, ProducerId, RecordRef, Sender};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ impl Producer {
 
     async fn append(
         &mut self,
-        records: &[&[u8]],
+        records: &[RecordRef<'_>],
         if_next: Option<Offset>,
         note: Option<Note>,
     ) -> Result<Option<Offset>, Error> {
@@ -122,7 +122,7 @@ impl Writer {
     /// Stores the records together with the note, if there is one. Returns the offset after them.
     pub(super) async fn store(
         mut self,
-        records: &[&[u8]],
+        records: &[RecordRef<'_>],
         if_next: Option<Offset>,
         progress: Option<&Progress>,
     ) -> Result<Option<Offset>, Error> {

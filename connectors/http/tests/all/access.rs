@@ -17,11 +17,13 @@ fn grant(site: &Site, rights: &str, channels: &str) {
     site.node.set_tokens(tokens).unwrap();
 }
 
-/// NC-HTP-006
+/// NC-HTP-006, NC-HTP-043
 #[tokio::test]
 async fn each_request_needs_exactly_its_rights() {
-    const ALL: [&str; 6] = ["read", "status", "publish", "create", "seal", "delete"];
+    const ALL: [&str; 7] = ["read", "status", "publish", "create", "seal", "delete", "cursors"];
     let site = Site::new().await;
+    let end = site.call("PUT q", &[], "1").await.offset();
+    let commit = format!(r#"{{"offset": "{end}"}}"#);
     for (line, headers, body, needs) in [
         ("PUT a", &[][..], "", "create"),
         ("PUT b", &[], "1", "create,publish"),
@@ -36,6 +38,14 @@ async fn each_request_needs_exactly_its_rights() {
         ("GET /channels/a", &[], "", "read"),
         ("GET /metrics", &[], "", "read,status"),
         ("DELETE a", &[], "", "delete"),
+        ("POST /v1/records/q", &[], r#"{"payload": 1}"#, "publish"),
+        ("PUT /v1/cursor/q?name=c", &[], &commit, "cursors"),
+        ("GET /v1/cursor/q?name=c", &[], "", "read"),
+        ("GET q?from_cursor=c", &[], "", "read"),
+        ("DELETE /v1/cursor/q?name=c", &[], "", "cursors"),
+        ("POST /v1/jobs/q", &[], "", "read,cursors"),
+        ("POST /v1/answers/q", &[], r#"{"answers": []}"#, "read,cursors"),
+        ("POST /v1/records/q", &[CLOSE], r#"{"payload": 1}"#, "seal,publish"),
     ] {
         let status = async |token: &[&str]| site.call(line, &[headers, token].concat(), body).await.status();
         for lacks in needs.split(',') {

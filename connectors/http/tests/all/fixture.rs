@@ -66,7 +66,8 @@ impl Site {
 
     pub(crate) async fn stop(self) -> TempDir {
         let (server, dir) = self.disk.unwrap();
-        server.shutdown(TIMEOUT).await;
+        // It waits for the answers to open jobs for half of this.
+        server.shutdown(2 * SECOND).await;
         self.node.shutdown(TIMEOUT).await.unwrap();
         dir
     }

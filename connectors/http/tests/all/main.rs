@@ -3,17 +3,21 @@
 
 mod access;
 mod arbitrary;
+mod cursors;
 mod direct;
 mod expiry;
 mod fixture;
 mod gaps;
 #[cfg(unix)]
 mod handover;
+mod jobs;
 mod keys;
 mod limits;
 mod live;
 mod notes;
+mod public;
 mod reading;
+mod records;
 mod server;
 mod signed;
 mod slow_clients;

@@ -118,3 +118,22 @@ async fn a_live_read_ends_with_its_key_or_its_expiry() {
     }
     assert!(get_current_timestamp() >= expiry);
 }
+
+/// NC-HTP-043
+#[tokio::test(start_paused = true)]
+async fn a_take_whose_token_ends_while_it_waits_gets_no_job() {
+    let site = site().await;
+    let token = |key: &[u8]| sign(key, json!({"netchan": {"read,cursors": ["b"]}}));
+    site.send("b", &[]).await;
+    assert_eq!(status(&site, "POST /v1/jobs/a", &token(&OLD)).await, 403);
+    assert_eq!(site.call(&format!("POST /v1/jobs/b?token={}", token(&OLD)), &[], "").await.status(), 401);
+    let old = token(&OLD);
+    let (refused, ()) = tokio::join!(status(&site, "POST /v1/jobs/b", &old), async {
+        tokio::time::sleep(crate::fixture::SECOND).await;
+        site.service.set_jwt_keys([NEW]).unwrap();
+        site.send("b", &["x"]).await;
+    });
+    let bearer = format!("authorization: Bearer {}", token(&NEW));
+    let taken = site.call("POST /v1/jobs/b", &[&bearer], "").await.is(200).json().await;
+    assert_eq!((refused, &taken["jobs"][0]["attempt"]), (401, &json!(1)));
+}

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use netchan::{Epoch, Offset, Permissions, Position};
+use netchan::{Permissions, Position};
 use netchan_proto::limits::MAX_LOOKUP_KEY;
 use percent_encoding::percent_decode_str;
 
@@ -75,21 +75,22 @@ impl KeyRequest {
 fn parameters(query: &str) -> Result<(Bytes, bool), Refusal> {
     let (mut key, mut history) = (None, None);
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let earlier = match pair.split_once('=') {
-            Some(("key", value)) => key.replace(value),
-            Some(("history", value @ ("true" | "false"))) => history.replace(value),
-            Some(("token", _)) => None,
+        let (name, value) = pair.split_once('=').map_or((pair, None), |(name, value)| (name, Some(value)));
+        let earlier = match (name, value) {
+            ("key", Some(value)) => key.replace(value),
+            ("history", Some(value @ ("true" | "false"))) => history.replace(value),
+            ("token", Some(_)) => None,
             _ => {
                 let message =
                     "the parameters are key=KEY, history=true and token=TOKEN; write an & in a key as %26";
-                return Err(Refusal::invalid(message));
+                return Err(Refusal::wrong(name, message));
             }
         };
         if earlier.is_some() {
-            return Err(Refusal::invalid("a parameter occurs twice"));
+            return Err(Refusal::wrong(name, "it occurs twice"));
         }
     }
-    let key = key.ok_or_else(|| Refusal::invalid("the key is missing: use /v1/key/NAME?key=KEY"))?;
+    let key = key.ok_or_else(|| Refusal::wrong("key", "it is missing: use /v1/key/NAME?key=KEY"))?;
     Ok((decode(key)?, history == Some("true")))
 }
 
@@ -98,11 +99,11 @@ fn decode(text: &str) -> Result<Bytes, Refusal> {
     let is_escape =
         |rest: &str| rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(Refusal::invalid("two hexadecimal digits must follow each % in a key; write a % as %25"));
+        return Err(Refusal::wrong("key", "two hexadecimal digits must follow each %; write a % as %25"));
     }
     let key: Vec<u8> = percent_decode_str(&text.replace('+', " ")).collect();
     if key.len() > MAX_LOOKUP_KEY {
-        return Err(Refusal::invalid(format!("a key has at most {MAX_LOOKUP_KEY} bytes")));
+        return Err(Refusal::wrong("key", format!("it has at most {MAX_LOOKUP_KEY} bytes")));
     }
     Ok(key.into())
 }
@@ -130,8 +131,7 @@ fn position(tag: &str) -> Result<Position, Refusal> {
         StreamOffset::parse(tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"')).map_err(|_| {
             Refusal::invalid("If-Match must be *, one ETag of this route, or a Stream-Next-Offset")
         })?;
-    // Offset 0 is valid with any epoch, but a condition takes only the first.
-    Ok(if position.offset == Offset::ZERO { Position { epoch: Epoch(0), ..position } } else { position })
+    Ok(StreamOffset::exact(position))
 }
 
 /// The `ETag` of a position.

@@ -6,8 +6,8 @@ use netchan::{Error, ErrorKind, Note, Offset, Position, RecordRef, Sender};
 
 use super::request::{Condition, tag};
 use super::{Failure, Key};
+use crate::lock::lock;
 use crate::response::{Refusal, Response, WithHeaders, empty};
-use crate::stream::channel::lock;
 use crate::stream::headers::MediaType;
 use crate::stream::notes;
 use crate::stream::upload::Payload;

@@ -1,0 +1,163 @@
+//! The jobs that clients have, by their receipts.
+//!
+//! A receipt is the number of one hand-out, and a hash of that number and the channel under a secret of this table. So no receipt of
+//! another channel, or from before a restart, can be taken for one of its own.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use netchan::ChannelName;
+use tokio::time::Instant;
+
+use crate::limits::{JOB_MEMORY, MAX_OPEN_JOBS};
+
+/// The reason why a receipt has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stale {
+    /// Its job was answered before.
+    Repeated,
+    /// Its job was taken away.
+    Lost,
+    Unknown,
+}
+
+/// The number of a hand-out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Id(u64);
+
+#[derive(Debug)]
+struct Open<J> {
+    job: J,
+    bytes: usize,
+    lease: Duration,
+    until: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Table<J> {
+    secret: RandomState,
+    last: Id,
+    open: HashMap<Id, Open<J>>,
+    bytes: usize,
+    /// The hand-outs after `forgotten` that have ended without an answer. All others that have ended were answered.
+    lost: BTreeSet<Id>,
+    forgotten: Id,
+}
+
+impl<J> Default for Table<J> {
+    fn default() -> Table<J> {
+        let (secret, last, open, bytes, lost, forgotten) = Default::default();
+        Table { secret, last, open, bytes, lost, forgotten }
+    }
+}
+
+impl<J> Table<J> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// The number of further jobs that fit, and their bytes. `None` if it is full.
+    pub(super) fn room(&self) -> Option<(usize, usize)> {
+        let room = (MAX_OPEN_JOBS.saturating_sub(self.open.len()), JOB_MEMORY.saturating_sub(self.bytes));
+        (room.0 > 0 && room.1 > 0).then_some(room)
+    }
+
+    /// Begins the lease of a job, and returns its receipt.
+    pub(super) fn insert(&mut self, channel: &ChannelName, job: J, bytes: usize, lease: Duration) -> String {
+        self.last.0 += 1;
+        self.bytes += bytes;
+        self.open.insert(self.last, Open { job, bytes, lease, until: Instant::now() + lease });
+        self.receipt(channel, self.last)
+    }
+
+    fn receipt(&self, channel: &ChannelName, id: Id) -> String {
+        format!("{:x}-{:016x}", id.0, self.secret.hash_one((channel.base().as_str(), id)))
+    }
+
+    pub(super) fn find(&self, channel: &ChannelName, receipt: &str) -> Result<(Id, &J), Stale> {
+        let id = receipt.split_once('-').and_then(|(id, _)| u64::from_str_radix(id, 16).ok()).map(Id);
+        let id = id.filter(|id| self.receipt(channel, *id) == receipt).ok_or(Stale::Unknown)?;
+        match self.open.get(&id) {
+            Some(open) => Ok((id, &open.job)),
+            None if id <= self.forgotten => Err(Stale::Unknown),
+            None if self.lost.contains(&id) => Err(Stale::Lost),
+            None => Err(Stale::Repeated),
+        }
+    }
+
+    /// Begins a lease again. A new length also holds for later renewals.
+    pub(super) fn renew(&mut self, id: Id, lease: Option<Duration>) {
+        if let Some(open) = self.open.get_mut(&id) {
+            open.lease = lease.unwrap_or(open.lease);
+            open.until = Instant::now() + open.lease;
+        }
+    }
+
+    /// Takes a job out for its answer.
+    pub(super) fn remove(&mut self, id: Id) -> Option<J> {
+        let open = self.open.remove(&id)?;
+        self.bytes -= open.bytes;
+        Some(open.job)
+    }
+
+    /// Notes that no answer has taken effect, and returns the job if it was still open.
+    pub(super) fn lose(&mut self, id: Id) -> Option<J> {
+        self.lost.insert(id);
+        if self.lost.len() > MAX_OPEN_JOBS {
+            self.forgotten = self.forgotten.max(self.lost.pop_first().unwrap_or_default());
+        }
+        self.remove(id)
+    }
+
+    /// Takes out the jobs whose leases are over.
+    pub(super) fn lose_expired(&mut self) -> Vec<J> {
+        let now = Instant::now();
+        self.lose_if(|open| open.until <= now)
+    }
+
+    pub(super) fn lose_all(&mut self) -> Vec<J> {
+        self.lose_if(|_| true)
+    }
+
+    fn lose_if(&mut self, is_lost: impl Fn(&Open<J>) -> bool) -> Vec<J> {
+        let ids: Vec<Id> = self.open.iter().filter(|(_, open)| is_lost(open)).map(|(id, _)| *id).collect();
+        ids.into_iter().filter_map(|id| self.lose(id)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    // NC-HTP-056
+    #[test]
+    fn the_table_is_full_at_its_number_of_jobs_or_of_bytes() {
+        let (mut table, channel) = (Table::default(), ChannelName::new("a").unwrap());
+        for (count, bytes) in [(65_536, 1), (8, 16 << 20)] {
+            for _ in 0..count {
+                assert!(table.room().is_some());
+                table.insert(&channel, (), bytes, LEASE);
+            }
+            assert!(table.room().is_none());
+            assert_eq!(table.lose_all().len(), count);
+        }
+    }
+
+    #[test]
+    fn a_lost_job_is_never_reported_as_answered_however_many_were_lost_since() {
+        let (mut table, channel) = (Table::default(), ChannelName::new("a").unwrap());
+        let [kept, first] = [LEASE * 1000, Duration::ZERO].map(|lease| table.insert(&channel, (), 1, lease));
+        table.lose_expired();
+        assert_eq!(table.find(&channel, &first), Err(Stale::Lost));
+        for _ in 0..10 * MAX_OPEN_JOBS {
+            table.insert(&channel, (), 1, LEASE);
+            table.lose(table.last);
+        }
+        assert_eq!(table.lost.len(), MAX_OPEN_JOBS);
+        assert_eq!(table.find(&channel, &first), Err(Stale::Unknown));
+        assert!(table.find(&channel, &kept).is_ok());
+    }
+}

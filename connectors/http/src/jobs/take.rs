@@ -1,0 +1,106 @@
+//! Hands jobs to a client.
+
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use netchan::workers::Job;
+use netchan::{Epoch, Error, ErrorKind, LogId, Position};
+use netchan_formats::{Encoder, Escape, Style};
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use super::Call;
+use super::held::Held;
+use super::request::Take;
+use super::worker::{self, Gone, SharedWorker, Stock};
+use crate::limits::JOB_PAGE;
+use crate::response::{JSON, Refusal, Response, typed};
+
+/// A shorter wait could end before the node has stored that it hands a job out. A client that never waits would then never get one.
+const MIN_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusal> {
+    let Call { queues, streams, client, name } = call;
+    let wait = take.wait.map_or(Duration::MAX, |wait| wait.max(MIN_WAIT));
+    let until = Instant::now() + wait.min(queues.long_poll).min(client.time_left());
+    let is_stopping = || queues.stopping.initialized() || queues.node.is_shutting_down();
+    // A worker may have ended before this request, in a channel that was replaced since. So only the end of a second one counts.
+    let mut is_second = false;
+    while !is_stopping() {
+        queues.table().room().ok_or_else(full)?;
+        let worker = queues.worker(name, &take.settings, streams.check_exists(name)).await?;
+        let gather = async {
+            let turn = timeout_at(until, worker.turn()).await.ok()?;
+            Some((worker.gather(take.max, until).await, turn))
+        };
+        let gathered = tokio::select! {
+            biased;
+            _ = queues.stopping.wait() => break,
+            gathered = gather => gathered,
+        };
+        call.permit()?;
+        let Some((goes_on, _turn)) = gathered else { return Ok(response(Vec::new(), &[], false)) };
+        let mut stock = worker.stock();
+        if matches!(goes_on, Ok(true)) || !stock.gone.is_empty() {
+            let jobs = hand_out(call, take, &worker, &mut stock)?;
+            return Ok(response(jobs, &std::mem::take(&mut stock.gone), false));
+        }
+        drop(stock);
+        queues.forget(&worker);
+        if std::mem::replace(&mut is_second, true) && !is_stopping() {
+            return goes_on.map(|_| response(Vec::new(), &[], true)).map_err(refusal);
+        }
+    }
+    Err(Refusal::unavailable("the node is stopping, and hands out no more jobs"))
+}
+
+fn full() -> Refusal {
+    Refusal::busy("clients have too many jobs that are not answered; try again")
+}
+
+fn refusal(error: Error) -> Refusal {
+    match error.kind() {
+        ErrorKind::NoChannel | ErrorKind::Deleted => Refusal::not_found("this machine has no such channel"),
+        _ => error.into(),
+    }
+}
+
+/// Moves jobs from the stock into the table, and returns them as JSON objects with commas between them.
+fn hand_out(
+    call: &Call<'_>,
+    take: &Take,
+    worker: &Arc<SharedWorker>,
+    stock: &mut Stock,
+) -> Result<Vec<u8>, Refusal> {
+    let mut table = call.queues.table();
+    let (count, bytes) = table.room().ok_or_else(full)?;
+    let jobs = stock.take(count.min(take.max), bytes.min(JOB_PAGE));
+    let is_alone = jobs.len() == 1;
+    let insert = |job: Job| {
+        let (record, channel, attempt, len) =
+            ((*job).clone(), job.channel().clone(), job.attempt(), worker::len(&job));
+        let held = Held { job, worker: Arc::clone(worker), is_alone };
+        (table.insert(&call.name, held, len, take.lease), channel, attempt, record)
+    };
+    let handed: Vec<_> = jobs.into_iter().map(insert).collect();
+    // Encoding large jobs takes too long for a lock that all clients need.
+    drop(table);
+    let mut encoder = Encoder::new(Style::Json, Vec::new(), Escape::Off).with_fields(true, false);
+    let mut out = Vec::new();
+    for (receipt, channel, attempt, record) in handed {
+        let unused = || Position { log: LogId::NONE, epoch: Epoch(0), offset: record.offset };
+        encoder.push(&mut out, &channel, unused, &record);
+        out.truncate(out.len() - "}\n".len());
+        let _ = write!(out, r#","attempt":{attempt},"receipt":"{receipt}"}},"#); // writing to a Vec cannot fail
+    }
+    out.pop();
+    Ok(out)
+}
+
+fn response(jobs: Vec<u8>, gone: &[Gone], is_finished: bool) -> Response {
+    let gone = gone.iter().map(|gone| json!({"from": gone.from.0, "to": gone.to.0, "message": gone.message}));
+    let rest = format!("],\"gone\":{},\"finished\":{is_finished}}}\n", gone.collect::<Value>());
+    typed(StatusCode::OK, JSON, [br#"{"jobs":["#, &*jobs, rest.as_bytes()].concat())
+}
