@@ -3,13 +3,22 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-const PROGRAM = process.env.NETCHAN ?? fileURLToPath(new URL("../../../target/debug/netchan", import.meta.url));
+export const PROGRAM = process.env.NETCHAN ?? fileURLToPath(new URL("../../../target/debug/netchan", import.meta.url));
+
+export async function freeHost() {
+  const free = createServer().listen(0, "127.0.0.1");
+  await once(free, "listening");
+  const host = `127.0.0.1:${free.address().port}`;
+  await once(free.close(), "close");
+  return host;
+}
 
 export class Node {
   /** Such as `http://127.0.0.1:41234`. It stays the same over restarts. */
@@ -17,13 +26,17 @@ export class Node {
   /** All that the node has written to stderr. */
   log = "";
   #args;
-  #env;
   #server;
   #children = new Set();
 
+  /** Makes the directory, and starts nothing. */
+  static async prepare(args = [], parent = tmpdir()) {
+    return new Node(await mkdtemp(join(parent, "netchan-")), [...args]);
+  }
+
   /** Starts a node. `args` are further options of `serve`, and `parent` is where its directory is made. */
-  static async start({ args = [], token, jwtKey, parent = tmpdir() } = {}) {
-    const node = new Node(await mkdtemp(join(parent, "netchan-")), [...args]);
+  static async start({ args = [], token, jwtKey, parent } = {}) {
+    const node = await Node.prepare(args, parent);
     try {
       if (token) {
         const file = join(node.directory, "token");
@@ -47,12 +60,12 @@ export class Node {
     this.dataDir = join(directory, "data");
     this.keyFile = join(directory, "jwt.key");
     this.#args = args;
-    this.#env = { PATH: process.env.PATH, HOME: directory, NETCHAN_CONFIG: "none", NETCHAN_DATA_DIR: this.dataDir };
+    this.env = { PATH: process.env.PATH, HOME: directory, NETCHAN_CONFIG: "none", NETCHAN_DATA_DIR: this.dataDir };
   }
 
   /** Starts a command for the node's data directory. `stop` kills it. */
   spawn(args, options = {}) {
-    const child = spawn(PROGRAM, args, { env: this.#env, cwd: this.directory, ...options });
+    const child = spawn(PROGRAM, args, { env: this.env, cwd: this.directory, ...options });
     this.#children.add(child);
     for (const event of ["exit", "error"]) child.on(event, () => this.#children.delete(child));
     child.stdin?.on("error", () => {}); // a command can end before it has read its input

@@ -4,14 +4,13 @@ import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { open, readdir, readFile, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { stream } from "@durable-streams/client";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { launch } from "./browser.mjs";
-import { Node } from "./node.mjs";
+import { freeHost, Node } from "./node.mjs";
 
 vi.setConfig({ testTimeout: 600_000 });
 
@@ -23,14 +22,6 @@ async function start(options) {
   const node = await Node.start(options);
   onTestFinished(() => node.stop());
   return node;
-}
-
-async function freeHost() {
-  const free = createServer().listen(0, "127.0.0.1");
-  await once(free, "listening");
-  const host = `127.0.0.1:${free.address().port}`;
-  await once(free.close(), "close");
-  return host;
 }
 
 /** Returns its origin. */

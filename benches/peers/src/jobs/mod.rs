@@ -1,6 +1,8 @@
 //! Jobs through a queue to one worker, which answers each; and calls, whose results the caller waits for.
 
 mod beanstalkd;
+#[cfg(feature = "http")]
+mod http;
 mod nats;
 mod netchan;
 mod queue;
@@ -26,13 +28,14 @@ pub struct Options {
     /// Rounds, after one that warms up
     #[arg(default_value = "5")]
     runs: NonZero<usize>,
-    /// Measure only the systems whose name contains this
-    system: Option<String>,
+    /// Measure only the systems whose name contains one of these
+    system: Vec<String>,
 }
 
 impl Options {
     fn systems(&self) -> impl Iterator<Item = (&'static str, System)> {
-        SYSTEMS.into_iter().filter(|(name, _)| self.system.as_ref().is_none_or(|part| name.contains(part)))
+        let is_chosen = |name: &str| self.system.iter().any(|part| name.contains(part));
+        SYSTEMS.iter().copied().filter(move |(name, _)| self.system.is_empty() || is_chosen(name))
     }
 
     /// The servers that the chosen systems need.
@@ -43,16 +46,22 @@ impl Options {
 
 #[derive(Clone, Copy)]
 enum System {
-    Netchan { is_stored: bool },
+    Netchan {
+        is_stored: bool,
+    },
+    #[cfg(feature = "http")]
+    Http,
     JetStream,
     CoreNats,
     Redis,
     Beanstalkd,
 }
 
-const SYSTEMS: [(&str, System); 6] = [
+const SYSTEMS: &[(&str, System)] = &[
     ("netchan", System::Netchan { is_stored: true }),
     ("netchan, in memory", System::Netchan { is_stored: false }),
+    #[cfg(feature = "http")]
+    ("netchan over HTTP", System::Http),
     ("JetStream", System::JetStream),
     ("core NATS", System::CoreNats),
     ("Redis Streams", System::Redis),
@@ -63,6 +72,8 @@ impl System {
     fn program(self) -> Option<Program> {
         match self {
             System::Netchan { .. } => None,
+            #[cfg(feature = "http")]
+            System::Http => None,
             System::JetStream | System::CoreNats => Some(Program::Nats),
             System::Redis => Some(Program::Redis),
             System::Beanstalkd => Some(Program::Beanstalkd),
@@ -97,13 +108,16 @@ pub async fn compare(options: &Options) -> Result<()> {
     for (name, system) in options.systems() {
         rows.push((name, system, system.program().map(Program::start).transpose()?, Rounds::default()));
     }
-    ensure!(!rows.is_empty(), "no such system; choose from {:?}", SYSTEMS.map(|(name, _)| name));
+    let names: Vec<_> = SYSTEMS.iter().map(|(name, _)| name).collect();
+    ensure!(!rows.is_empty(), "no such system; choose from {names:?}");
     let jobs = options.jobs.get();
     for round in 0..=options.runs.get() {
         for (name, system, server, rounds) in &mut rows {
             let address = server.as_ref().map(|server| server.address).context("no server");
             let measured = match *system {
                 System::Netchan { is_stored } => measure(netchan::Jobs::start(is_stored).await?, jobs).await,
+                #[cfg(feature = "http")]
+                System::Http => measure(http::Jobs::start().await?, jobs).await,
                 System::JetStream => measure(nats::JetStream::connect(address?).await?, jobs).await,
                 System::CoreNats => measure(nats::Core::connect(address?).await?, jobs).await,
                 System::Redis => measure(redis::Streams(address?), jobs).await,
