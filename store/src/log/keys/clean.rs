@@ -126,6 +126,8 @@ impl Cleaner {
         if !core.may_remove(&retention, end, Cause::Limit { bytes }) {
             return Ok(Step::Held);
         }
+        // After a hold it may go on in the middle of a segment, without an estimate.
+        self.ceiling.get_or_insert(bytes);
         if self.next < end {
             let piece = move_piece(log, &search, &oldest, self.next.max(first))?;
             let lower = |ceiling: u64| (ceiling + piece.moved + piece.bytes / 4).saturating_sub(piece.bytes);
