@@ -180,7 +180,7 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         match error.kind() {
             ErrorKind::NoChannel | ErrorKind::Deleted => {
-                Refusal::not_found("this machine has no such channel; PUT creates it")
+                Refusal::not_found("this machine has no such channel; PUT creates it at /v1/stream/NAME")
             }
             ErrorKind::Target | ErrorKind::Filter | ErrorKind::BeyondEnd => Refusal::invalid(error),
             ErrorKind::Partitioned { count } => {

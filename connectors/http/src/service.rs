@@ -259,7 +259,7 @@ impl Routes {
         if let Some(name) = channel("/v1/cursor/").transpose()? {
             return Box::pin(self.streams.respond_for_cursor(client, name, request, body)).await;
         }
-        let (queues, streams) = (&*self.queues, &self.streams);
+        let (queues, streams) = (&self.queues, &self.streams);
         if let Some(name) = channel("/v1/jobs/").transpose()? {
             admit()?;
             let client = client.for_channel(&name);

@@ -41,7 +41,7 @@ async function manual(page) {
     expect(code, await readFile(`${output}.err`, "utf8")).toBe(0);
     return readFile(output, "utf8");
   };
-  await writeFile(join(node.directory, "example.mjs"), blocks("js")[0]);
+  await writeFile(join(node.directory, "example.mjs"), blocks("js").join(""));
   return { sh: blocks("sh"), run, hosts };
 }
 
@@ -52,6 +52,17 @@ test("the workers of the manual do its jobs", async () => {
   await run("netchan seal mails && node example.mjs");
   const results = await run("netchan recv mails.results --from earliest --no-follow");
   expect(lines(results)).toEqual(["sent to ann", "sent to bob", "sent to eve"]);
+});
+
+test("the manual writes a whole record, and commits a cursor only after a complete read", async () => {
+  const { sh, run, hosts } = await manual("docs/http.md");
+  const read = () => run(`URL=http://${hosts[4437]}/v1/stream/orders\n${sh[2]}cat orders.json`);
+  await run(sh[0] + sh[1]);
+  expect(await read()).toBe('[{"item":"coffee"},{"item":"tea"},{"item":"cake"}]');
+  expect(await read()).toBe("[]");
+  await run("printf '1\\nno JSON\\n2\\n' | netchan send orders");
+  await read();
+  expect(JSON.parse(await run("netchan cursor ls orders --json")).offset).toBe(3);
 });
 
 test("the reader of the manual follows a public channel through Varnish", async () => {
@@ -69,6 +80,19 @@ test("the reader of the manual follows a public channel through Varnish", async 
 test("Varnish joins readers, through a kill and a channel that is created again", async () => {
   const { stdout } = await promisify(execFile)(PYTHON, [path("benches/behind-cache"), PROGRAM, "40", "10"]);
   expect(stdout).toContain("Each reader got all 54 records once");
+});
+
+// NC-HTP-054
+test("a kill of the node makes no job dead, and keeps no client from working", async () => {
+  const node = await Node.start();
+  onTestFinished(() => node.stop());
+  const take = async (query) => (await (await fetch(`${node.url}/v1/jobs/a?${query}`, { method: "POST" })).json()).jobs;
+  await node.run(["send", "a"], "open\n");
+  expect(await take("attempts=1")).toHaveLength(1);
+  await node.restart();
+  await node.run(["send", "a"], "new\n");
+  const jobs = [...(await take("attempts=1&lease=600")), ...(await take("attempts=1&lease=600"))];
+  expect(jobs.map((job) => job.payload).sort()).toEqual(["new", "open"]);
 });
 
 const JAVASCRIPT = `

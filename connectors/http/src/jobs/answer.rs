@@ -1,5 +1,7 @@
 //! Passes a client's answers on, and says what each has come to.
 
+use std::sync::{Arc, Weak};
+
 use futures_util::future::BoxFuture;
 use hyper::StatusCode;
 use netchan::{ChannelName, Error};
@@ -12,6 +14,7 @@ use super::request::{Action, Answer};
 use super::table::{Id, Stale, Table};
 use crate::limits::TIMEOUT;
 use crate::response::{JSON, Refusal, Response, typed};
+use crate::stream::Payload;
 
 type Settling = (Id, BoxFuture<'static, Result<(), Error>>);
 
@@ -25,25 +28,25 @@ struct Status {
     receipt: String,
     status: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<&'static str>,
+    message: Option<String>,
 }
 
-impl Status {
-    fn new(receipt: String, outcome: Result<(), Stale>) -> Status {
-        let (status, message) = match outcome {
-            Ok(()) => return Status { receipt, status: "ok", message: None },
-            Err(Stale::Repeated) => ("repeated", "this receipt has settled its job before"),
-            Err(Stale::Lost) => ("lost", "the lease was over, or the node has taken the job back"),
-            Err(Stale::Unknown) => ("unknown", "the receipt is of another channel, or from before a restart"),
-        };
-        Status { receipt, status, message: Some(message) }
-    }
+fn describe(stale: Stale) -> (&'static str, Option<String>) {
+    let (status, message) = match stale {
+        Stale::Repeated => ("repeated", "this receipt has settled its job before"),
+        Stale::Pending => ("pending", "an earlier answer with this receipt is not stored yet; ask again"),
+        Stale::Lost => ("lost", "the lease was over, or the node has taken the job back"),
+        Stale::Unknown => ("unknown", "the receipt is of another channel, or from before a restart"),
+    };
+    (status, Some(message.to_owned()))
 }
 
+/// `body` keeps its share of the memory until the results are stored.
 pub(super) async fn run(
-    queues: &Queues,
+    queues: &Arc<Queues>,
     name: &ChannelName,
     answers: Vec<Answer>,
+    body: Payload,
 ) -> Result<Response, Refusal> {
     // All answers are on their way before the first is awaited, so that they share a sync.
     let begun: Vec<_> = {
@@ -51,23 +54,39 @@ pub(super) async fn run(
         let begin = |Answer { receipt, action }| (begin(&mut table, name, &receipt, action), receipt);
         answers.into_iter().map(begin).collect()
     };
-    let settle = async {
-        let mut answers = Vec::with_capacity(begun.len());
-        for (begun, receipt) in begun {
-            let outcome = match begun {
-                Ok(Some((id, settled))) => settled.await.map_err(|_| {
-                    queues.table().lose(id);
-                    Stale::Lost
-                }),
-                other => other.map(drop),
-            };
-            answers.push(Status::new(receipt, outcome));
-        }
-        Reply { answers }
-    };
-    let late = |_| Refusal::unavailable("the answers are not stored yet, and may or may not take effect");
-    let reply = timeout(TIMEOUT, settle).await.map_err(late)?;
+    // The table has to learn the outcomes also if the client goes away.
+    let settling = tokio::spawn(settle(Arc::downgrade(queues), begun, body));
+    let late =
+        |_| Refusal::unavailable("the answers are not stored yet; repeat the request to learn their status");
+    let reply = timeout(TIMEOUT, settling).await.map_err(late)?.map_err(Refusal::unavailable)?;
     Ok(typed(StatusCode::OK, JSON, serde_json::to_string(&reply).map_err(Refusal::unavailable)? + "\n"))
+}
+
+async fn settle(
+    queues: Weak<Queues>,
+    begun: Vec<(Result<Option<Settling>, Stale>, String)>,
+    _body: Payload,
+) -> Reply {
+    let mut answers = Vec::with_capacity(begun.len());
+    for (begun, receipt) in begun {
+        let (status, message) = match begun {
+            Ok(Some((id, settled))) => {
+                let settled = settled.await;
+                if let Some(queues) = queues.upgrade() {
+                    if settled.is_ok() {
+                        queues.table().remove(id)
+                    } else {
+                        queues.table().lose(id)
+                    };
+                }
+                settled.map_or_else(|error| ("lost", Some(error.to_string())), |()| ("ok", None))
+            }
+            Ok(None) => ("ok", None),
+            Err(stale) => describe(stale),
+        };
+        answers.push(Status { receipt, status, message });
+    }
+    Reply { answers }
 }
 
 fn begin(
@@ -87,6 +106,6 @@ fn begin(
             table.renew(id, lease);
             None
         }
-        Action::Settle(outcome) => table.remove(id).map(|held| (id, held.settle(outcome))),
+        Action::Settle(outcome) => table.begin_answer(id).map(|held| (id, held.settle(outcome))),
     })
 }

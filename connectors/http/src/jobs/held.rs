@@ -16,6 +16,7 @@ pub(super) struct Held {
     pub(super) job: Job,
     /// The worker stays in its group while a client has one of its jobs.
     pub(super) worker: Arc<SharedWorker>,
+    pub(super) is_last_attempt: bool,
     /// Its response had no other job.
     pub(super) is_alone: bool,
 }
@@ -27,7 +28,8 @@ impl Held {
         match outcome {
             Outcome::Done(None) => job.done(),
             Outcome::Done(Some(result)) => job.done_with(result),
-            Outcome::Retry { delay: Some(delay), .. } if job.retry_delay().is_some() => job.later(delay),
+            Outcome::Retry { reason, .. } if self.is_last_attempt => job.give_up(reason),
+            Outcome::Retry { delay: Some(delay), .. } => job.later(delay),
             Outcome::Retry { reason, .. } => job.failed(reason),
             Outcome::Reject { reason } => job.give_up(reason),
             Outcome::Return => job.give_back(),
@@ -36,12 +38,15 @@ impl Held {
 
     /// The attempt has failed without an answer. That makes the job dead only if no other job can have been the cause (NC-WRK-084).
     pub(super) fn expire(self) {
-        let is_by_key = self.worker.assign == Assign::ByKey;
-        drop(match self.job.retry_delay() {
-            None if self.is_alone && !self.job.is_lost() => self.job.failed("the lease was over"),
-            // The client's clock has begun the lease a little later than ours.
-            _ => self.job.later(if is_by_key { RETURN_TIME } else { Duration::ZERO }),
+        drop(match self.is_last_attempt && self.is_alone && !self.job.is_lost() {
+            true => self.job.give_up("the lease was over"),
+            false => self.job.later(Duration::ZERO),
         });
+    }
+
+    /// The time after its lease for which the job stays with its client. By key that must have stopped, and its clock has begun later.
+    pub(super) fn grace(&self) -> Duration {
+        if self.worker.assign == Assign::ByKey { RETURN_TIME } else { Duration::ZERO }
     }
 
     /// The service stops while the client may still work. By key the job waits as after a crash, so that its key stays in order.

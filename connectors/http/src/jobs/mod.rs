@@ -24,6 +24,8 @@ mod table;
 mod take;
 mod worker;
 
+use std::sync::Arc;
+
 use hyper::Method;
 use hyper::http::request::Parts;
 use netchan::{ChannelName, Permissions};
@@ -37,7 +39,7 @@ use crate::stream::{Streams, Upload};
 
 /// A request to one of the two routes.
 pub(crate) struct Call<'a> {
-    pub(crate) queues: &'a Queues,
+    pub(crate) queues: &'a Arc<Queues>,
     pub(crate) streams: &'a Streams,
     pub(crate) client: Client,
     pub(crate) name: ChannelName,
@@ -58,7 +60,7 @@ impl Call<'_> {
         Parameters::parse(request, &[])?;
         let payload = self.streams.read_body(request, body).await?;
         self.permit()?;
-        answer::run(self.queues, &self.name, Answer::parse_all(payload.text())?).await
+        answer::run(self.queues, &self.name, Answer::parse_all(payload.text())?, payload).await
     }
 
     fn admit(&self, request: &Parts) -> Result<(), Refusal> {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use netchan::{ChannelName, Node};
+use netchan::{ChannelName, Error, ErrorKind, Node};
 use tokio::sync::{Notify, SetOnce};
 use tokio::time::sleep;
 
@@ -47,19 +47,16 @@ impl Queues {
         lock(&self.table)
     }
 
-    /// Returns the worker for these settings. A new one is opened only after `check` has passed.
     pub(super) async fn worker(
         &self,
         name: &ChannelName,
         settings: &Settings,
-        check: impl Future<Output = Result<(), Refusal>>,
     ) -> Result<Arc<SharedWorker>, Refusal> {
         let key = (name.clone(), settings.clone());
         let known = || lock(&self.workers).get(&key).cloned();
         if let Some(worker) = known() {
             return Ok(worker);
         }
-        Box::pin(check).await?;
         let _opening = self.opening.lock().await;
         if let Some(worker) = known() {
             return Ok(worker);
@@ -69,7 +66,7 @@ impl Queues {
                 "clients take the jobs of {MAX_WORKERS} other groups; try again"
             )));
         }
-        let worker = Box::pin(SharedWorker::open(&self.node, name, settings)).await?;
+        let worker = Box::pin(SharedWorker::open(&self.node, name, settings)).await.map_err(refusal)?;
         lock(&self.workers).insert(key.clone(), Arc::clone(&worker));
         self.opened.notify_one();
         Ok(worker)
@@ -99,7 +96,7 @@ impl Queues {
 
     /// Returns true if anything is left to look after.
     fn sweep(&self) -> bool {
-        let expired = self.table().lose_expired();
+        let expired = self.table().lose_expired(Held::grace);
         expired.into_iter().for_each(Held::expire);
         let has_workers = {
             let mut workers = lock(&self.workers);
@@ -114,6 +111,15 @@ impl Drop for Queues {
     fn drop(&mut self) {
         self.close();
         self.opened.notify_one();
+    }
+}
+
+pub(super) fn refusal(error: Error) -> Refusal {
+    match error.kind() {
+        ErrorKind::NoChannel | ErrorKind::Deleted => Refusal::not_found(
+            "this machine has no such channel; `netchan create NAME --queue` creates one for jobs",
+        ),
+        _ => error.into(),
     }
 }
 

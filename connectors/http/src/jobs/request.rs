@@ -35,7 +35,6 @@ pub(super) enum Assign {
 pub(super) struct Settings {
     pub(super) group: String,
     pub(super) assign: Assign,
-    pub(super) attempts: u32,
 }
 
 #[derive(Debug)]
@@ -44,9 +43,16 @@ pub(crate) struct Take {
     pub(super) max: usize,
     pub(super) wait: Option<Duration>,
     pub(super) lease: Duration,
+    /// 0 for no limit.
+    attempts: u32,
 }
 
 impl Take {
+    /// Returns true if a job is dead when this attempt fails.
+    pub(super) fn is_last(&self, attempt: u32) -> bool {
+        self.attempts > 0 && attempt >= self.attempts
+    }
+
     pub(crate) fn parse(request: &Parts) -> Result<Take, Refusal> {
         let given = Parameters::parse(request, &["max", "wait", "lease", "group", "assign", "attempts"])?;
         let assign = match given.get("assign") {
@@ -56,9 +62,9 @@ impl Take {
             Some(_) => return Err(Refusal::wrong("assign", "it must be any, by_key or in_turn")),
         };
         let group = given.cursor("group")?.as_ref().map_or(DEFAULT_GROUP, CursorName::as_str).to_owned();
-        let attempts = given.number("attempts", 0..=u32::MAX)?.unwrap_or(DEFAULT_ATTEMPTS);
         Ok(Take {
-            settings: Settings { group, assign, attempts },
+            settings: Settings { group, assign },
+            attempts: given.number("attempts", 0..=u32::MAX)?.unwrap_or(DEFAULT_ATTEMPTS),
             max: given.number("max", 1..=MAX_JOBS)?.unwrap_or(1) as usize,
             wait: given.seconds("wait", 0..=3600)?,
             lease: given.seconds("lease", LEASES)?.unwrap_or(DEFAULT_LEASE),

@@ -17,6 +17,8 @@ use crate::limits::{JOB_MEMORY, MAX_OPEN_JOBS};
 pub(super) enum Stale {
     /// Its job was answered before.
     Repeated,
+    /// An earlier answer is not stored yet.
+    Pending,
     /// Its job was taken away.
     Lost,
     Unknown,
@@ -28,10 +30,11 @@ pub(super) struct Id(u64);
 
 #[derive(Debug)]
 struct Open<J> {
-    job: J,
+    /// `None` while its answer is being stored.
+    job: Option<J>,
     bytes: usize,
     lease: Duration,
-    until: Instant,
+    since: Instant,
 }
 
 #[derive(Debug)]
@@ -67,7 +70,7 @@ impl<J> Table<J> {
     pub(super) fn insert(&mut self, channel: &ChannelName, job: J, bytes: usize, lease: Duration) -> String {
         self.last.0 += 1;
         self.bytes += bytes;
-        self.open.insert(self.last, Open { job, bytes, lease, until: Instant::now() + lease });
+        self.open.insert(self.last, Open { job: Some(job), bytes, lease, since: Instant::now() });
         self.receipt(channel, self.last)
     }
 
@@ -79,7 +82,7 @@ impl<J> Table<J> {
         let id = receipt.split_once('-').and_then(|(id, _)| u64::from_str_radix(id, 16).ok()).map(Id);
         let id = id.filter(|id| self.receipt(channel, *id) == receipt).ok_or(Stale::Unknown)?;
         match self.open.get(&id) {
-            Some(open) => Ok((id, &open.job)),
+            Some(open) => Ok((id, open.job.as_ref().ok_or(Stale::Pending)?)),
             None if id <= self.forgotten => Err(Stale::Unknown),
             None if self.lost.contains(&id) => Err(Stale::Lost),
             None => Err(Stale::Repeated),
@@ -90,15 +93,19 @@ impl<J> Table<J> {
     pub(super) fn renew(&mut self, id: Id, lease: Option<Duration>) {
         if let Some(open) = self.open.get_mut(&id) {
             open.lease = lease.unwrap_or(open.lease);
-            open.until = Instant::now() + open.lease;
+            open.since = Instant::now();
         }
     }
 
-    /// Takes a job out for its answer.
+    /// Takes a job out for its answer. Its receipt is pending until [`remove`](Self::remove) or [`lose`](Self::lose).
+    pub(super) fn begin_answer(&mut self, id: Id) -> Option<J> {
+        self.open.get_mut(&id)?.job.take()
+    }
+
     pub(super) fn remove(&mut self, id: Id) -> Option<J> {
         let open = self.open.remove(&id)?;
         self.bytes -= open.bytes;
-        Some(open.job)
+        open.job
     }
 
     /// Notes that no answer has taken effect, and returns the job if it was still open.
@@ -110,17 +117,19 @@ impl<J> Table<J> {
         self.remove(id)
     }
 
-    /// Takes out the jobs whose leases are over.
-    pub(super) fn lose_expired(&mut self) -> Vec<J> {
+    /// Takes out the jobs whose leases have been over for their `grace`.
+    pub(super) fn lose_expired(&mut self, grace: impl Fn(&J) -> Duration) -> Vec<J> {
         let now = Instant::now();
-        self.lose_if(|open| open.until <= now)
+        self.lose_if(|job, until| until + grace(job) <= now)
     }
 
     pub(super) fn lose_all(&mut self) -> Vec<J> {
-        self.lose_if(|_| true)
+        self.lose_if(|_, _| true)
     }
 
-    fn lose_if(&mut self, is_lost: impl Fn(&Open<J>) -> bool) -> Vec<J> {
+    fn lose_if(&mut self, is_lost: impl Fn(&J, Instant) -> bool) -> Vec<J> {
+        let is_lost =
+            |open: &Open<J>| open.job.as_ref().is_some_and(|job| is_lost(job, open.since + open.lease));
         let ids: Vec<Id> = self.open.iter().filter(|(_, open)| is_lost(open)).map(|(id, _)| *id).collect();
         ids.into_iter().filter_map(|id| self.lose(id)).collect()
     }
@@ -146,11 +155,29 @@ mod tests {
         }
     }
 
+    // NC-HTP-053
+    #[test]
+    fn a_receipt_is_pending_until_its_answer_is_stored_or_has_failed() {
+        let (mut table, channel) = (Table::default(), ChannelName::new("a").unwrap());
+        for outcome in [Stale::Repeated, Stale::Lost] {
+            let receipt = table.insert(&channel, (), 1, Duration::ZERO);
+            table.begin_answer(table.last).unwrap();
+            assert!(table.lose_all().is_empty());
+            assert_eq!(table.find(&channel, &receipt), Err(Stale::Pending));
+            if outcome == Stale::Lost {
+                table.lose(table.last)
+            } else {
+                table.remove(table.last)
+            };
+            assert_eq!(table.find(&channel, &receipt), Err(outcome));
+        }
+    }
+
     #[test]
     fn a_lost_job_is_never_reported_as_answered_however_many_were_lost_since() {
         let (mut table, channel) = (Table::default(), ChannelName::new("a").unwrap());
         let [kept, first] = [LEASE * 1000, Duration::ZERO].map(|lease| table.insert(&channel, (), 1, lease));
-        table.lose_expired();
+        table.lose_expired(|()| Duration::ZERO);
         assert_eq!(table.find(&channel, &first), Err(Stale::Lost));
         for _ in 0..10 * MAX_OPEN_JOBS {
             table.insert(&channel, (), 1, LEASE);

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use netchan::workers::Job;
-use netchan::{Epoch, Error, ErrorKind, LogId, Position};
+use netchan::{Epoch, LogId, Position};
 use netchan_formats::{Encoder, Escape, Style};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use super::Call;
 use super::held::Held;
+use super::queues::refusal;
 use super::request::Take;
 use super::worker::{self, Gone, SharedWorker, Stock};
 use crate::limits::JOB_PAGE;
@@ -23,14 +24,16 @@ const MIN_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusal> {
     let Call { queues, streams, client, name } = call;
-    let wait = take.wait.map_or(Duration::MAX, |wait| wait.max(MIN_WAIT));
-    let until = Instant::now() + wait.min(queues.long_poll).min(client.time_left());
+    let (began, longest) = (Instant::now(), queues.long_poll.min(client.time_left()));
     let is_stopping = || queues.stopping.initialized() || queues.node.is_shutting_down();
     // A worker may have ended before this request, in a channel that was replaced since. So only the end of a second one counts.
     let mut is_second = false;
     while !is_stopping() {
         queues.table().room().ok_or_else(full)?;
-        let worker = queues.worker(name, &take.settings, streams.check_exists(name)).await?;
+        streams.check_in_service()?;
+        let worker = queues.worker(name, &take.settings).await?;
+        let least = worker.ready_at.saturating_duration_since(began) + MIN_WAIT;
+        let until = began + take.wait.map_or(longest, |wait| wait.max(least).min(longest));
         let gather = async {
             let turn = timeout_at(until, worker.turn()).await.ok()?;
             Some((worker.gather(take.max, until).await, turn))
@@ -43,6 +46,12 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
         call.permit()?;
         let Some((goes_on, _turn)) = gathered else { return Ok(response(Vec::new(), &[], false)) };
         let mut stock = worker.stock();
+        // One result that cannot be stored would end the worker, and take the jobs of all clients.
+        if let Some(results) = worker.sealed_results.as_ref().filter(|_| stock.has_jobs()) {
+            drop(stock);
+            queues.forget(&worker);
+            return Err(Refusal::conflict(format!("{results} is sealed: delete it to do the jobs again")));
+        }
         if matches!(goes_on, Ok(true)) || !stock.gone.is_empty() {
             let jobs = hand_out(call, take, &worker, &mut stock)?;
             return Ok(response(jobs, &std::mem::take(&mut stock.gone), false));
@@ -60,13 +69,6 @@ fn full() -> Refusal {
     Refusal::busy("clients have too many jobs that are not answered; try again")
 }
 
-fn refusal(error: Error) -> Refusal {
-    match error.kind() {
-        ErrorKind::NoChannel | ErrorKind::Deleted => Refusal::not_found("this machine has no such channel"),
-        _ => error.into(),
-    }
-}
-
 /// Moves jobs from the stock into the table, and returns them as JSON objects with commas between them.
 fn hand_out(
     call: &Call<'_>,
@@ -76,12 +78,12 @@ fn hand_out(
 ) -> Result<Vec<u8>, Refusal> {
     let mut table = call.queues.table();
     let (count, bytes) = table.room().ok_or_else(full)?;
-    let jobs = stock.take(count.min(take.max), bytes.min(JOB_PAGE));
+    let jobs = stock.take(take, count, bytes.min(JOB_PAGE));
     let is_alone = jobs.len() == 1;
     let insert = |job: Job| {
         let (record, channel, attempt, len) =
             ((*job).clone(), job.channel().clone(), job.attempt(), worker::len(&job));
-        let held = Held { job, worker: Arc::clone(worker), is_alone };
+        let held = Held { job, worker: Arc::clone(worker), is_last_attempt: take.is_last(attempt), is_alone };
         (table.insert(&call.name, held, len, take.lease), channel, attempt, record)
     };
     let handed: Vec<_> = jobs.into_iter().map(insert).collect();

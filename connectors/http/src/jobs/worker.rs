@@ -1,4 +1,7 @@
-//! The native worker that gets the jobs of a group for all clients. The node therefore applies its usual rules to them.
+//! The native worker that gets the jobs of a group for all clients. The node therefore applies its usual rules for keys and turns.
+//!
+//! It has no limit of attempts. The node would otherwise blame a job when this worker is lost, although no client may have seen that job, and
+//! would stop all clients to run it alone. Each take brings its own limit instead.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,9 +11,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use netchan::workers::{Job, Worker};
 use netchan::{AsRecord, ChannelName, Error, ErrorKind, Node, Offset};
+use netchan_proto::limits::GATHER_TIME;
 use tokio::time::{Instant, timeout_at};
 
-use super::request::{Assign, Settings};
+use super::request::{Assign, Settings, Take};
 use crate::limits::JOB_PAGE;
 use crate::lock::lock;
 use crate::stream::PATIENCE;
@@ -27,6 +31,10 @@ pub(super) struct SharedWorker {
     /// It is dropped before `stock`, so that those jobs lose no attempt.
     worker: Worker,
     pub(super) assign: Assign,
+    /// It gets no job before then. By key, a worker of several partitions first waits for the others.
+    pub(super) ready_at: Instant,
+    /// The channel for its results, if that was sealed when it was opened.
+    pub(super) sealed_results: Option<String>,
     /// Takes ask one after the other. A thousand that wait would otherwise have the node hand out jobs for all of them.
     turn: tokio::sync::Mutex<()>,
     stock: Mutex<Stock>,
@@ -56,7 +64,15 @@ impl SharedWorker {
         name: &ChannelName,
         settings: &Settings,
     ) -> Result<Arc<Self>, Error> {
-        let builder = node.worker(format!("./{name}")).group(&settings.group).attempts(settings.attempts);
+        // The worker would look for a missing channel on other members, with the rights of the node.
+        let has_partitions = match node.info(format!("./{name}")).await {
+            Err(error) if !matches!(error.kind(), ErrorKind::Partitioned { .. }) => return Err(error),
+            info => info.is_err(),
+        };
+        let waits_for_others = has_partitions && settings.assign == Assign::ByKey;
+        let results = format!("{}.results", name.base());
+        let are_results_sealed = node.info(format!("./{results}")).await.is_ok_and(|info| info.sealed);
+        let builder = node.worker(format!("./{name}")).group(&settings.group).attempts(0);
         let builder = match settings.assign {
             Assign::Any => builder,
             Assign::ByKey => builder.by_key(),
@@ -66,6 +82,8 @@ impl SharedWorker {
         Ok(Arc::new(SharedWorker {
             worker: builder.wait(false).give_up_after(PATIENCE).open().await?,
             assign: settings.assign,
+            ready_at: Instant::now() + if waits_for_others { GATHER_TIME } else { Duration::ZERO },
+            sealed_results: are_results_sealed.then_some(results),
             turn: tokio::sync::Mutex::default(),
             stock: Mutex::new(stock),
         }))
@@ -85,7 +103,7 @@ impl SharedWorker {
     pub(super) async fn gather(&self, most: usize, mut until: Instant) -> Result<bool, Error> {
         let missing = {
             let stock = self.stock();
-            if !stock.is_empty() {
+            if stock.has_jobs() || !stock.gone.is_empty() {
                 until = Instant::now() + LINGER;
             }
             most.min(JOB_PAGE.div_ceil(stock.job_len)).saturating_sub(stock.jobs.len())
@@ -117,8 +135,8 @@ impl SharedWorker {
 }
 
 impl Stock {
-    pub(super) fn is_empty(&self) -> bool {
-        self.jobs.is_empty() && self.gone.is_empty()
+    pub(super) fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty()
     }
 
     fn push(&mut self, job: Job) {
@@ -129,9 +147,11 @@ impl Stock {
     }
 
     /// Takes the jobs for one response. The last one may exceed `bytes`.
-    pub(super) fn take(&mut self, most: usize, bytes: usize) -> Vec<Job> {
+    pub(super) fn take(&mut self, take: &Take, most: usize, bytes: usize) -> Vec<Job> {
+        // If the last attempt of a job that has failed before kills its client, no other job is to die with it.
+        let runs_alone = |job: &Job| job.attempt() > 1 && take.is_last(job.attempt());
         let (mut count, mut used) = (0, 0);
-        for (job, _) in self.jobs.iter().take(most) {
+        for (job, _) in self.jobs.iter().take(most.min(take.max)) {
             if used >= bytes || runs_alone(job) {
                 break;
             }
@@ -139,11 +159,6 @@ impl Stock {
         }
         self.jobs.drain(..count.max(1).min(self.jobs.len())).map(|(job, _)| job).collect()
     }
-}
-
-/// Returns true for the last attempt of a job that has failed before. If that kills its client, no other job is to die with it.
-fn runs_alone(job: &Job) -> bool {
-    job.attempt() > 1 && job.retry_delay().is_none()
 }
 
 /// About the memory that a job takes.

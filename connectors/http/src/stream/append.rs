@@ -193,7 +193,7 @@ impl Append {
             return if self.progress.closes {
                 Ok(Vec::new())
             } else {
-                Err(Refusal::invalid("the body is empty"))
+                Err(Refusal::invalid("the body is empty, or has no records"))
             };
         }
         if !payload.whole_records.is_empty() {

@@ -82,7 +82,7 @@ fn beginning(log: LogId) -> Position {
 }
 
 fn other_log(what: &str) -> Refusal {
-    let message = format!("{what} belongs to another log: the channel was deleted and created again");
+    let message = format!("{what} belongs to another channel, or this one was deleted and created again");
     Refusal::new(StatusCode::GONE, "other_log", message)
 }
 

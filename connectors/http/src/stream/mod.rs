@@ -42,7 +42,7 @@ use std::time::Duration;
 
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use netchan::{ChannelName, ErrorKind, Node, Permissions};
+use netchan::{ChannelName, Node, Permissions};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -55,8 +55,7 @@ pub(crate) use self::headers::EXPOSED;
 use self::query::Query;
 use self::read::Reads;
 use self::registry::Registry;
-use self::upload::Payload;
-pub(crate) use self::upload::{Upload, discard};
+pub(crate) use self::upload::{Payload, Upload, discard};
 use crate::access::Client;
 use crate::fields::Parameters;
 use crate::limits::{BODY_MEMORY, TIMEOUT, VALUE_MEMORY};
@@ -159,13 +158,8 @@ impl Streams {
         Payload::read(request, body, &self.body_memory, || Ok(())).await
     }
 
-    /// Fails unless this machine serves the channel. A worker would look for it on other members, with the rights of the node.
-    pub(crate) async fn check_exists(&self, name: &ChannelName) -> Result<(), Refusal> {
-        let channel = self.registry.get(name)?;
-        match channel.node.info(&channel.target).await {
-            Err(error) if !matches!(error.kind(), ErrorKind::Partitioned { .. }) => Err(error.into()),
-            _ => Ok(()),
-        }
+    pub(crate) fn check_in_service(&self) -> Result<(), Refusal> {
+        self.registry.check_in_service()
     }
 }
 

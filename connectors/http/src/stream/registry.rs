@@ -38,12 +38,17 @@ impl Registry {
         registry
     }
 
-    pub(super) fn get(&self, name: &ChannelName) -> Result<Arc<Channel>, Refusal> {
+    pub(super) fn check_in_service(&self) -> Result<(), Refusal> {
         if self.is_out_of_service() {
             return Err(Refusal::unavailable(
                 "this node is not the owner of its bucket now, and serves no channels",
             ));
         }
+        Ok(())
+    }
+
+    pub(super) fn get(&self, name: &ChannelName) -> Result<Arc<Channel>, Refusal> {
+        self.check_in_service()?;
         let new = || {
             Arc::new(Channel::new(
                 self.node.clone(),

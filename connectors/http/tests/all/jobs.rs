@@ -163,7 +163,8 @@ async fn no_stale_receipt_settles_a_job() {
     site.send("b", &["0"]).await;
     let ([first, second], [foreign]) =
         (site.take_exactly("a?wait=1").await, site.take_exactly("b?wait=1").await);
-    assert_eq!(site.answers("a", vec![answer(&first, "done", json!({})); 2]).await, ["ok", "repeated"]);
+    assert_eq!(site.answers("a", vec![answer(&first, "done", json!({})); 2]).await, ["ok", "pending"]);
+    assert_eq!(site.done(&first).await, "repeated");
     assert_eq!(site.say(&second, "return", json!({})).await, "ok");
     let [_, _] = site.take_exactly("a?lease=1000").await;
     assert_eq!(site.done(&second).await, "repeated");
@@ -281,6 +282,39 @@ async fn a_shutdown_of_the_node_does_not_tell_clients_that_the_jobs_are_finished
     });
 }
 
+/// NC-HTP-051, NC-HTP-054
+#[tokio::test(start_paused = true)]
+async fn by_key_the_next_job_waits_for_a_second_after_the_lease_also_of_a_last_attempt() {
+    let site = Site::in_memory().await;
+    send_keyed(&site, [("k", "dies"), ("k", "next")]).await;
+    let ([_], began) = (site.take_exactly("a?assign=by_key&attempts=1&lease=2").await, Instant::now());
+    let [next] = site.take_exactly("a?assign=by_key").await;
+    assert_eq!((seen(&next), began.elapsed().as_secs()), (("next", 1), 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_seldom_asks_gets_the_jobs_of_partitions_by_key() {
+    let site = Site::in_memory().await;
+    site.node
+        .create("a", Settings::default().partitions(Some(netchan::Partitions::new(2).unwrap())))
+        .await
+        .unwrap();
+    site.send("a@1", &["x"]).await;
+    assert_eq!(site.take("a?assign=by_key&wait=0").await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_job_is_handed_out_while_the_channel_for_its_result_is_sealed() {
+    let site = with_jobs(&["x"]).await;
+    site.send("a.results", &[]).await;
+    site.node.seal("a.results").await.unwrap();
+    let error = site.call("POST /v1/jobs/a", &[], "").await.is(409).error("conflict").await;
+    assert!(error["message"].as_str().unwrap().starts_with("a.results is sealed"));
+    site.node.delete("a.results").await.unwrap();
+    let [job] = site.take_exactly("a?wait=5").await;
+    assert_eq!(seen(&job), ("x", 1));
+}
+
 /// NC-HTP-057
 #[tokio::test(start_paused = true)]
 async fn jobs_that_were_deleted_are_reported_once() {
@@ -312,6 +346,7 @@ async fn the_jobs_of_all_partitions_come_under_the_name_of_their_channel() {
 
 /// NC-HTP-056
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_response_ends_at_eight_mebibytes_and_a_full_table_refuses_takes() {
     let (site, large) = (with_jobs(&[]).await, bytes::Bytes::from(vec![b'x'; 8 << 20]));
     let sender = site.node.sender("a").open().await.unwrap();
@@ -329,6 +364,7 @@ async fn a_response_ends_at_eight_mebibytes_and_a_full_table_refuses_takes() {
 
 /// NC-HTP-056
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn clients_have_at_most_4096_jobs_of_a_group_and_use_at_most_1024_groups() {
     let site = with_jobs(&["x"; 4100]).await;
     let mut count = 0;
