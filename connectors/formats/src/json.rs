@@ -500,7 +500,7 @@ mod tests {
             ("", "not JSON: EOF"),
             ("hello", "not JSON: expected value (at character 1)"),
             (r#"{"payload":"a"} {"#, "not JSON: trailing characters"),
-            ("[]", "invalid length"),
+            ("[]", "it is an array"),
             ("{}", "neither `payload` nor `payload_base64`"),
             (r#"{"payload":null}"#, "null is no value"),
             (r#"{"paylod":"x"}"#, "unknown field `paylod`"),
