@@ -127,7 +127,7 @@ async fn answer<A: AsyncRuntime>(
         let lost = counts.cut("Job::lost", DropAfter::random_bounded(rng), A::future(job.lost())).await;
         assert!(lost.ready().is_none() && !job.is_lost());
     }
-    let answered = match rng.u8(..8) {
+    let answered = match rng.u8(..10) {
         0 => return,
         1 => counts.cut("Job::failed", when, A::future(job.failed("once more"))).await,
         2 => {
@@ -141,6 +141,11 @@ async fn answer<A: AsyncRuntime>(
                 done.results += 1;
             }
             counts.cut("Job::done_with", when, A::future(job.done_with(number.to_string()))).await
+        }
+        5 => counts.cut("Job::give_back", when, A::future(job.give_back())).await,
+        6 => {
+            done.lock().unwrap().jobs.insert(number);
+            counts.cut("Job::give_up", when, A::future(job.give_up("no use"))).await
         }
         _ => {
             done.lock().unwrap().jobs.insert(number);
@@ -167,7 +172,10 @@ async fn check<A: AsyncRuntime>(
         }
     };
     assert_eq!(groups.len(), 1);
-    assert_eq!((groups[0].done, groups[0].position.0, groups[0].waiting), (count, count, 0));
+    assert_eq!(
+        (groups[0].done + groups[0].failed, groups[0].position.0, groups[0].waiting),
+        (count, count, 0)
+    );
     let own = A::future(pair.server.own_cursors());
     if let Some(own) = fixture.counts.cut("Node::own_cursors", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|cursor| cursor.key == groups[0].key));
