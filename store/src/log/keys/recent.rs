@@ -47,8 +47,8 @@ impl Recent {
         Err(AppendError::Keys { why })
     }
 
-    /// Notes the key of the next record.
-    #[inline]
+    /// Notes the key of the next record. Inlined, the hash would also slow down the appends of logs without an index.
+    #[inline(never)]
     pub(in crate::log) fn push(&mut self, key: Option<&[u8]>) {
         self.hashes.push_back(key.map_or(NO_KEY, |key| index_hash(self.log, key)));
     }
