@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use netchan::files::read_settings;
 use netchan::{Error, ErrorKind};
@@ -10,6 +10,8 @@ use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
+
+use crate::lock::lock;
 
 #[derive(Debug)]
 pub(crate) struct Certificate {
@@ -25,12 +27,12 @@ impl Certificate {
 
     pub(crate) fn reload(&self) -> Result<(), Error> {
         let config = config(&self.chain, &self.key)?;
-        *self.config.lock().unwrap_or_else(PoisonError::into_inner) = config;
+        *lock(&self.config) = config;
         Ok(())
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner)).into()
+        Arc::clone(&lock(&self.config)).into()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use hyper::{Method, StatusCode};
 use prometheus_client::collector::Collector;
@@ -13,6 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::gauge::encode_gauge;
+use crate::lock::lock;
 use crate::slots::Slots;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -40,7 +41,7 @@ impl Traffic {
     }
 
     pub(crate) fn add_server(&self, slots: &Arc<Slots>) {
-        let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut servers = lock(&self.servers);
         servers.retain(|slots| slots.strong_count() > 0);
         servers.push(Arc::downgrade(slots));
     }
@@ -62,13 +63,7 @@ impl Collector for Traffic {
             None,
             self.live_reads.get(),
         )?;
-        let servers: Vec<_> = self
-            .servers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect();
+        let servers: Vec<_> = lock(&self.servers).iter().filter_map(Weak::upgrade).collect();
         if servers.is_empty() {
             return Ok(());
         }

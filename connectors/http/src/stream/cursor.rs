@@ -7,9 +7,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::channel::Channel;
-use super::headers::{NEXT_OFFSET, StreamOffset};
+use super::headers::StreamOffset;
+use super::reader::continue_at;
 use crate::fields::{self, Parameters};
-use crate::response::{JSON, Refusal, Response, WithHeaders, empty, typed};
+use crate::response::{JSON, Refusal, Response, empty, typed};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,8 +71,7 @@ pub(super) async fn start(
     match position(channel, name, log).await? {
         Some(position) if position.log != log => {
             // With the usual -1, the next request would begin at the cursor again.
-            let next = StreamOffset(beginning(log));
-            Err(other_log("the cursor").field("next", next.to_string()).with(NEXT_OFFSET, next))
+            Err(continue_at(other_log("the cursor"), StreamOffset(beginning(log))))
         }
         position => Ok(position.map(Start::Resume)),
     }

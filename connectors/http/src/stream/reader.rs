@@ -191,6 +191,6 @@ fn other_log() -> Refusal {
     continue_at(Refusal::new(StatusCode::GONE, "other_log", message), -1)
 }
 
-fn continue_at(refusal: Refusal, offset: impl std::fmt::Display) -> Refusal {
+pub(super) fn continue_at(refusal: Refusal, offset: impl std::fmt::Display) -> Refusal {
     refusal.field("next", offset.to_string()).with(NEXT_OFFSET, offset)
 }

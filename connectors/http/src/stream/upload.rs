@@ -136,7 +136,7 @@ impl Payload {
         if !media_type.is_json() {
             return Ok(&self.bytes);
         }
-        let value = serde_json::from_slice::<&RawValue>(without_byte_order_mark(&self.bytes));
+        let value = serde_json::from_slice::<&RawValue>(self.text());
         let invalid = |error| Refusal::invalid(format!("the body must be one JSON value, in UTF-8: {error}"));
         Ok(value.map_err(invalid)?.get().as_bytes())
     }
@@ -144,7 +144,7 @@ impl Payload {
     /// A record for each line that is not blank. Each must be a JSON value.
     pub(super) fn json_lines(&self) -> Result<Vec<&[u8]>, Refusal> {
         let mut records = Vec::new();
-        let lines = (1..).zip(without_byte_order_mark(&self.bytes).split(|byte| *byte == b'\n'));
+        let lines = (1..).zip(self.text().split(|byte| *byte == b'\n'));
         for (number, line) in lines.filter(|(_, line)| !line.trim_ascii().is_empty()) {
             if records.len() == MAX_BATCH_RECORDS {
                 return Err(Refusal::too_large(format!("a body has at most {MAX_BATCH_RECORDS} lines")));
@@ -167,7 +167,7 @@ impl Payload {
         if !media_type.is_json() {
             return Ok(vec![&self.bytes]);
         }
-        let text = without_byte_order_mark(&self.bytes);
+        let text = self.text();
         let invalid = |error| {
             Refusal::invalid(format!(
                 "the body must be one JSON value or array, in UTF-8: {error}; POST JSON lines as application/x-ndjson"

@@ -1,7 +1,7 @@
 //! Writers: producers of the channel whose notes say which request they stored last.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan::gateway::LogProducer;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::disk::Disk;
 use super::notes::Progress;
+use crate::lock::lock;
 
 /// Senders and lookups of all channels that stay open between requests. Each is a connection to the node.
 pub(super) const MAX_KEPT: usize = 64;
@@ -86,8 +87,7 @@ impl Writers {
     where
         F: Future<Output = Result<(Producer, Note), Error>>,
     {
-        let slot =
-            Arc::clone(self.by_id.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_default());
+        let slot = Arc::clone(lock(&self.by_id).entry(id).or_default());
         let mut slot = slot.lock_owned().await;
         let (producer, last) = match slot.take().filter(|kept| !kept.producer.is_closed()) {
             Some(kept) => (kept.producer, kept.last),
@@ -100,7 +100,7 @@ impl Writers {
     }
 
     pub(super) fn close_idle(&self) {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, slot| {
+        lock(&self.by_id).retain(|_, slot| {
             Arc::strong_count(slot) > 1
                 || slot
                     .try_lock()
