@@ -5,6 +5,7 @@
 //! | `streams` | the comparison of streams of records |
 //! | `jobs` | the comparison of job queues |
 //! | `keys` | the comparison of state by key |
+//! | `awaited` | the comparison of writers that each wait for their record |
 //! | `server` | the servers of the other systems |
 //! | `process` | child processes, and their use of CPU and memory |
 //! | `lines` | a connection for protocols of lines |
@@ -12,6 +13,8 @@
 //! | `spread` | medians and ratios over rounds |
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "http")]
+mod awaited;
 mod conditions;
 mod jobs;
 #[cfg(feature = "keys")]
@@ -26,7 +29,7 @@ mod tls;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Compare netchan with other systems. For state by key, see `keys --help`
+/// Compare netchan with other systems. For state by key, see `keys --help`, and for awaited writes `awaited --help`
 #[derive(Parser)]
 #[command(bin_name = "benches/peers/run", args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -50,6 +53,16 @@ enum Command {
     #[cfg(feature = "keys")]
     #[command(hide = true)]
     Node { dir: std::path::PathBuf },
+    /// Compare awaited writes to many channels instead of streams
+    #[cfg(feature = "http")]
+    Awaited(awaited::Options),
+    /// Time a start with many channels and a backlog of JSON, beside another build
+    #[cfg(feature = "http")]
+    Costs(awaited::costs::Options),
+    /// Run a node for `awaited`
+    #[cfg(feature = "http")]
+    #[command(hide = true)]
+    AwaitedNode { dir: std::path::PathBuf, channels: usize, writers: usize },
     /// Run the sender or the receivers of one measurement
     #[command(hide = true)]
     Client { task: String },
@@ -69,6 +82,16 @@ fn main() -> Result<()> {
         Some(Command::Keys(keys)) => keys::compare(&keys)?,
         #[cfg(feature = "keys")]
         Some(Command::Node { dir }) => keys::run_node(&dir)?,
+        #[cfg(feature = "http")]
+        Some(Command::Awaited(awaited)) if list_servers => list(&awaited.programs()),
+        #[cfg(feature = "http")]
+        Some(Command::Awaited(awaited)) => awaited::compare(&awaited)?,
+        #[cfg(feature = "http")]
+        Some(Command::AwaitedNode { dir, channels, writers }) => awaited::run_node(&dir, channels, writers)?,
+        #[cfg(feature = "http")]
+        Some(Command::Costs(_)) if list_servers => {}
+        #[cfg(feature = "http")]
+        Some(Command::Costs(costs)) => awaited::costs::compare(&costs)?,
         Some(Command::Client { task }) => streams::run_client(&task)?,
     }
     Ok(())

@@ -12,7 +12,7 @@ use crate::streams::sink::on_threads;
 const BUFFER: usize = 64 << 10;
 /// Unanswered `XADD` commands. It must exceed what fits into the buffer, or the sender would wait for itself.
 const WINDOW: usize = 8192;
-/// Entries of one `XREAD`. At a distance they are 8 MiB, which is netchan's largest window.
+/// Entries of one `XREAD`. At a distance they are 8 MiB.
 const COUNT: &str = "1000";
 const DISTANT_COUNT: &str = "8192";
 
