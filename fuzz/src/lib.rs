@@ -5,6 +5,7 @@
 
 mod address;
 mod bucket;
+mod commit_journal;
 mod connection;
 mod csv;
 mod encoding;
@@ -33,6 +34,7 @@ use std::io::{self, Read};
 
 pub use address::address;
 pub use bucket::bucket;
+pub use commit_journal::commit_journal;
 pub use connection::{connection, handshake};
 pub use csv::csv;
 pub use encoding::encoding;
@@ -71,6 +73,7 @@ pub const TARGETS: &[Target] = &[
     ("publishing", publishing),
     ("recovery", recovery),
     ("key_file", key_file),
+    ("commit_journal", commit_journal),
     ("filter", filter),
     ("pattern", pattern),
     ("members", members),

@@ -6,13 +6,13 @@ use bytes::{Buf, Bytes};
 use netchan_proto::batch::{Batch, BatchHeader};
 use netchan_proto::{AsRecord, ChannelName, Offset, Timestamp};
 use netchan_store::disk::{Disk, SimDisk};
-use netchan_store::{Commit, LogError, LogOptions, Store, StoreOptions};
+use netchan_store::{Commit, Log, LogError, LogOptions, Store, StoreOptions};
 
 use crate::Operations;
 
 const RECORDS: u64 = 40;
 
-fn options() -> StoreOptions {
+pub(crate) fn options() -> StoreOptions {
     StoreOptions { commit: Commit::Manual, seed: Some(1), ..StoreOptions::default() }
 }
 
@@ -29,55 +29,63 @@ pub fn recovery(data: &[u8]) {
         }
         let path = &files[usize::from(input.byte()) % files.len()];
         let mut bytes = disk.contents(path).unwrap_or_default();
-        let at = usize::from(input.word()) % (bytes.len() + 1);
-        match input.byte() % 4 {
-            0 => bytes.truncate(at),
-            1 => {
-                let value = input.byte();
-                if let Some(byte) = bytes.get_mut(at) {
-                    *byte ^= value;
-                }
-            }
-            2 => {
-                let len = usize::from(input.byte());
-                let to = usize::from(input.word()) % (bytes.len() + 1);
-                let range = bytes[at..(at + len).min(bytes.len())].to_vec();
-                bytes.splice(to..(to + range.len()).min(bytes.len()), range);
-            }
-            _ => {
-                let len = usize::from(input.byte());
-                let rubbish = input.bytes(len);
-                let end = (at + rubbish.len()).min(bytes.len());
-                bytes.splice(at..end, rubbish.iter().copied());
-            }
-        }
+        change(&mut bytes, &mut input);
         disk.overwrite(path, bytes);
     }
     // What one start of the store repairs must be valid for the next.
     for _ in 0..2 {
         let Ok(store) = Store::open(Arc::new(disk.clone()), options()) else { return };
         if let Ok(Some(log)) = store.open_existing(&name) {
-            let mut at = log.first();
-            let end = log.visible();
-            assert!(at <= end);
-            while at < end {
-                match log.read(at, 1 << 16) {
-                    Ok(run) => {
-                        assert!(run.first <= at && run.next > at && run.next <= end);
-                        check(run.bytes, &log.id().0, run.next);
-                        at = run.next;
-                    }
-                    Err(LogError::Damaged { from, to, .. } | LogError::Trimmed { from, to }) => {
-                        assert!(from <= at && to > at, "an error that leads nowhere");
-                        at = to;
-                    }
-                    Err(_) => break,
-                }
-            }
+            read_all(&log);
             let _ = log.append(&payload(RECORDS).as_record());
             store.run_commits(Timestamp(1));
         }
         store.close();
+    }
+}
+
+pub(crate) fn change(bytes: &mut Vec<u8>, input: &mut Operations<'_>) {
+    let at = usize::from(input.word()) % (bytes.len() + 1);
+    match input.byte() % 4 {
+        0 => bytes.truncate(at),
+        1 => {
+            let value = input.byte();
+            if let Some(byte) = bytes.get_mut(at) {
+                *byte ^= value;
+            }
+        }
+        2 => {
+            let len = usize::from(input.byte());
+            let to = usize::from(input.word()) % (bytes.len() + 1);
+            let range = bytes[at..(at + len).min(bytes.len())].to_vec();
+            bytes.splice(to..(to + range.len()).min(bytes.len()), range);
+        }
+        _ => {
+            let len = usize::from(input.byte());
+            let rubbish = input.bytes(len);
+            let end = (at + rubbish.len()).min(bytes.len());
+            bytes.splice(at..end, rubbish.iter().copied());
+        }
+    }
+}
+
+pub(crate) fn read_all(log: &Log) {
+    let mut at = log.first();
+    let end = log.visible();
+    assert!(at <= end);
+    while at < end {
+        match log.read(at, 1 << 16) {
+            Ok(run) => {
+                assert!(run.first <= at && run.next > at && run.next <= end);
+                check(run.bytes, &log.id().0, run.next);
+                at = run.next;
+            }
+            Err(LogError::Damaged { from, to, .. } | LogError::Trimmed { from, to }) => {
+                assert!(from <= at && to > at, "an error that leads nowhere");
+                at = to;
+            }
+            Err(_) => break,
+        }
     }
 }
 
@@ -95,7 +103,7 @@ fn write_log(disk: &SimDisk, name: &ChannelName, sealed: bool) {
     store.close();
 }
 
-fn payload(number: u64) -> Vec<u8> {
+pub(crate) fn payload(number: u64) -> Vec<u8> {
     let mut payload = number.to_le_bytes().to_vec();
     payload.resize(400, 7);
     payload

@@ -136,15 +136,12 @@ macro_rules! identity {
 
             fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
                 let digits = text.as_bytes();
-                if digits.len() != 32 || !digits.iter().all(u8::is_ascii_hexdigit) {
+                if digits.len() != 32 || !digits.iter().fold(true, |all, it| all & it.is_ascii_hexdigit()) {
                     return Err(InvalidIdentity);
                 }
-                let mut bytes = [0u8; 16];
-                for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-                    let pair = std::str::from_utf8(pair).map_err(|_| InvalidIdentity)?;
-                    *byte = u8::from_str_radix(pair, 16).map_err(|_| InvalidIdentity)?;
-                }
-                Ok($name(bytes))
+                // Without branches, which random digits would defeat: a start parses the id of each channel.
+                let value = |digit: u8| (digit & 0xF) + 9 * (digit >> 6);
+                Ok($name(std::array::from_fn(|at| value(digits[2 * at]) << 4 | value(digits[2 * at + 1]))))
             }
         }
     };

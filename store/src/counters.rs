@@ -21,6 +21,8 @@ pub(crate) struct Counters {
     sync_nanos: AtomicU64,
     sync_buckets: [AtomicU64; BUCKETS],
     failed_logs: AtomicU64,
+    rounds: AtomicU64,
+    checkpoints: AtomicU64,
 }
 
 impl Counters {
@@ -53,6 +55,14 @@ impl Counters {
         add(&self.failed_logs, 1);
     }
 
+    pub(crate) fn round_done(&self) {
+        add(&self.rounds, 1);
+    }
+
+    pub(crate) fn checkpoint_done(&self) {
+        add(&self.checkpoints, 1);
+    }
+
     /// Appends all counters with their values.
     pub(crate) fn report(&self, counters: &mut Vec<(Counter, u64)>) {
         counters.extend([
@@ -61,6 +71,8 @@ impl Counters {
             (Counter::WRITES, get(&self.writes)),
             (Counter::SYNC_TIME, get(&self.sync_nanos)),
             (Counter::LOGS_FAILED, get(&self.failed_logs)),
+            (Counter::JOURNAL_ROUNDS, get(&self.rounds)),
+            (Counter::JOURNAL_CHECKPOINTS, get(&self.checkpoints)),
         ]);
         // Read the buckets before the total, so that their sum never exceeds it.
         let mut sum = 0;

@@ -23,7 +23,12 @@ const OLD_VERSIONS: [([u8; 8], usize); 2] = [(*b"NCMETA02", 120), (*b"NCMETA01",
 pub(crate) const CLOCK_MAGIC: [u8; 8] = *b"NCCLOCK2";
 pub(crate) const LINK_MAGIC: [u8; 8] = *b"NCLINK01";
 pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"NCSEG001";
+pub(crate) const JOURNAL_MAGIC: [u8; 8] = *b"NCJRNL01";
 const NODE_MAGIC: [u8; 8] = *b"NCNODE01";
+/// Takes its place while there is a commit journal. Earlier releases then refuse the directory, whose segments may have holes.
+const MARKED_NODE_MAGIC: [u8; 8] = *b"NCNODE02";
+/// The suffix of a channel's directory that is being removed.
+pub(crate) const TRASH: &str = ".trash";
 /// The file `node` while the ids of the data directory are being renewed.
 pub(crate) const RENEWING: &[u8] = b"NCRENEW1";
 /// Bytes of a meta file before the name.
@@ -153,7 +158,22 @@ pub(crate) fn encode_node(id: NodeId) -> Vec<u8> {
 }
 
 pub(crate) fn decode_node(bytes: &[u8]) -> Option<NodeId> {
-    Some(NodeId(unseal(bytes, NODE_MAGIC)?.get(8..)?.try_into().ok()?))
+    let bytes = unseal(bytes, NODE_MAGIC).or_else(|| unseal(bytes, MARKED_NODE_MAGIC))?;
+    Some(NodeId(bytes.get(8..)?.try_into().ok()?))
+}
+
+pub(crate) fn is_node_marked(disk: &dyn Disk) -> Result<bool, StoreError> {
+    Ok(read_small(disk, "node")?.is_some_and(|bytes| unseal(&bytes, MARKED_NODE_MAGIC).is_some()))
+}
+
+/// Durably sets whether `node` tells of a commit journal, unless it is missing or damaged.
+pub(crate) fn mark_node(disk: &dyn Disk, is_marked: bool) -> Result<(), StoreError> {
+    let Some(found) = read_small(disk, "node")? else { return Ok(()) };
+    let magic = if is_marked { MARKED_NODE_MAGIC } else { NODE_MAGIC };
+    match decode_node(&found).filter(|_| !found.starts_with(&magic)) {
+        Some(id) => replace(disk, "", "node", &seal([&magic[..], &id.0].concat())),
+        None => Ok(()),
+    }
 }
 
 /// Returns true if a renewal of the ids has begun to replace the logs, and has not finished.
@@ -195,7 +215,9 @@ pub(crate) fn check_format(path: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let letters = known.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
         magic[..letters] == known[..letters] && magic > known
     };
-    if [META_MAGIC, NODE_MAGIC, CLOCK_MAGIC, LINK_MAGIC, SEGMENT_MAGIC].iter().any(follows)
+    if [META_MAGIC, MARKED_NODE_MAGIC, CLOCK_MAGIC, LINK_MAGIC, SEGMENT_MAGIC, JOURNAL_MAGIC]
+        .iter()
+        .any(follows)
         && without_crc(bytes).is_some()
     {
         return Err(StoreError::LaterFormat {

@@ -10,7 +10,7 @@ mod marks;
 pub(crate) mod notes;
 mod patterns;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl StateLog {
         env: &Arc<Env>,
         dir: &str,
         meta: &Meta,
-        channels: HashSet<ChannelName>,
+        channels: impl Iterator<Item = ChannelName>,
     ) -> Result<StateLog, StoreError> {
         let log = Log(crate::log::open(env, dir, meta, Past::default())?);
         let mut table = Table { cursors: CursorIndex::new(channels), ..Table::default() };

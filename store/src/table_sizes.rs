@@ -12,6 +12,8 @@ use netchan_proto::limits::{
 pub(crate) const MAX_EPOCHS: usize = 256;
 /// The records of a run of an index, apart from those of its last batch.
 pub(crate) const RUN_RECORDS: u64 = 1 << 18;
+/// The most bytes of a commit that shares its sync with others. A larger one is worth its own, and is not written twice.
+pub(crate) const MAX_SHARED_COMMIT: usize = 8 << 10;
 
 #[derive(Clone, Copy)]
 pub(crate) struct TableSizes {
@@ -37,6 +39,13 @@ pub(crate) struct TableSizes {
     pub(crate) unindexed_bytes: u64,
     /// The bytes that a cleaner reads and moves at a time.
     pub(crate) cleaned_bytes: usize,
+    /// The bytes of rounds at which a file of the commit journal is full.
+    pub(crate) journal: usize,
+    /// The logs that have to be due for rounds to begin, and the most logs of a round.
+    pub(crate) round_start: usize,
+    pub(crate) round_logs: usize,
+    /// The channels from which a store keeps a catalogue.
+    pub(crate) catalogue: usize,
 }
 
 const REAL: TableSizes = TableSizes {
@@ -54,6 +63,10 @@ const REAL: TableSizes = TableSizes {
     recent_keys: 8192,
     unindexed_bytes: 1 << 20,
     cleaned_bytes: 4 << 20,
+    journal: 32 << 20,
+    round_start: 8,
+    round_logs: 256,
+    catalogue: 256,
 };
 const SHRUNK: TableSizes = TableSizes {
     producers: 32,
@@ -70,6 +83,10 @@ const SHRUNK: TableSizes = TableSizes {
     recent_keys: 4,
     unindexed_bytes: 1 << 10,
     cleaned_bytes: 2 << 10,
+    journal: 8 << 10,
+    round_start: 2,
+    round_logs: 8,
+    catalogue: 4,
 };
 
 thread_local! {

@@ -36,6 +36,7 @@ mod help;
 mod http;
 mod ineffective_options;
 mod inputs;
+mod journal;
 mod keys;
 mod listening;
 mod load;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use netchan_proto::limits::{MAX_READERS, PEER_TIMEOUT, PING_INTERVAL};
+use netchan_proto::limits::{MAX_READERS, MAX_WINDOW, PEER_TIMEOUT, PING_INTERVAL};
 use netchan_proto::wire::{
     Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, Readers, ReadersReply,
 };
@@ -64,12 +64,19 @@ struct Inner {
     cluster: Mutex<Option<Cluster>>,
     groups: Groups,
     spare_port: Arc<SparePort>,
-    /// How soon its clients notice that another node is silent.
-    peer_timeout: Duration,
-    /// The silence that its clients ask for between two PINGs.
-    heartbeat: Option<Duration>,
+    links: LinkSettings,
     defaults: Defaults,
     replica: OnceLock<(BucketMode, Arc<Replica>)>,
+}
+
+/// The settings of a node's connections.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LinkSettings {
+    /// How soon its clients notice that another node is silent.
+    pub(crate) peer_timeout: Duration,
+    /// The silence that its clients ask for between two PINGs.
+    pub(crate) heartbeat: Option<Duration>,
+    pub(crate) max_window: u64,
 }
 
 /// The receivers of each log that is read, or sent to.
@@ -115,8 +122,11 @@ impl NodeCore {
             config,
             Arc::new(CurrentTokens::new(tokens)),
             Arc::default(),
-            PING_INTERVAL + PEER_TIMEOUT,
-            None,
+            LinkSettings {
+                peer_timeout: PING_INTERVAL + PEER_TIMEOUT,
+                heartbeat: None,
+                max_window: MAX_WINDOW,
+            },
             Defaults::default(),
         )
     }
@@ -126,8 +136,7 @@ impl NodeCore {
         config: NodeConfig,
         tokens: Arc<CurrentTokens>,
         spare_port: Arc<SparePort>,
-        peer_timeout: Duration,
-        heartbeat: Option<Duration>,
+        links: LinkSettings,
         defaults: Defaults,
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
@@ -147,8 +156,7 @@ impl NodeCore {
             groups: Groups::default(),
             spare_port,
             tokens,
-            peer_timeout,
-            heartbeat,
+            links,
             defaults,
             replica: OnceLock::new(),
             config,
@@ -292,12 +300,16 @@ impl NodeCore {
     }
 
     pub(crate) fn heartbeat(&self) -> Option<Duration> {
-        self.0.heartbeat
+        self.0.links.heartbeat
+    }
+
+    pub(crate) fn max_window(&self) -> u64 {
+        self.0.links.max_window
     }
 
     /// How long a client waits for the answer to a PING. With the silence before the PING, that is the node's peer timeout.
     pub(crate) fn ping_timeout(&self) -> Duration {
-        let total = self.0.peer_timeout;
+        let total = self.0.links.peer_timeout;
         total - PING_INTERVAL.min(total / 2)
     }
 

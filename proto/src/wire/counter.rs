@@ -128,6 +128,8 @@ counters! {
     SYNCS syncs = 0x0041, Counter, Count, "Syncs of logs.";
     SYNC_TIME sync_time = 0x0042, Counter, Nanos, "Total duration of all syncs of logs.";
     LOGS_FAILED logs_failed = 0x0043, Counter, Count, "Logs that failed because of a write or sync error.";
+    JOURNAL_ROUNDS journal_rounds = 0x0044, Counter, Count, "Syncs of the commit journal, each of which serves the logs that were due.";
+    JOURNAL_CHECKPOINTS journal_checkpoints = 0x0045, Counter, Count, "Checkpoints that have synced the segments with records in the commit journal.";
     CHANNELS channels = 0x0050, Gauge, Count, "Channels of the node.";
     LOGS_OPEN logs_open = 0x0051, Gauge, Count, "Channels whose log is open.";
     BYTES_ON_DISK bytes_on_disk = 0x0052, Gauge, Bytes, "Disk space used by the channels.";

@@ -68,6 +68,8 @@ impl Engine {
             return Err(StoreError::Bucket { url: status.url, source });
         }
         let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
+        // The comparison with the bucket would take records that only the commit journal has for missing.
+        crate::journal::Journal::replay(&*disk)?;
         let mut journal = match goal {
             Goal::Serve(writer) => Journal::new(Some(writer), now),
             _ => Journal::restoring(

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use netchan_proto::LogId;
 use netchan_proto::bucket::{BucketError, Extent, FileKind, FileName, Manifest};
 
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open, if_found};
-use crate::log::file::read_exactly;
 use crate::log::scan::{Checked, Location, Window, check};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
 use crate::log::torn_tail::TornTail;

@@ -8,8 +8,8 @@ use std::io;
 use netchan_proto::bucket::{BucketStatus, FileKind, FileName, Journal, Manifest, Object};
 use netchan_proto::{ChannelName, LogId, Offset, Settings, Timestamp};
 
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, Open};
-use crate::log::file::read_exactly;
 use crate::log::scan::{Checked, Location, Window, check, search};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
 use crate::meta::{Meta, failed};

@@ -6,6 +6,7 @@
 
 mod fence;
 mod handles;
+pub(crate) mod read;
 mod real;
 mod sim;
 

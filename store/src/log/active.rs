@@ -141,11 +141,7 @@ impl Writer {
         if let Some((limit, _)) = shortfall.filter(|(limit, _)| !goes_on(&retention, *limit)) {
             self.refuse_for_space(log, limit);
         }
-        if shortfall.is_none()
-            && end <= SMALL_LOG
-            && self.segment.base == Offset::ZERO
-            && self.options.durability == Durability::Sync
-        {
+        if shortfall.is_none() && self.is_small(end) {
             target = end;
         }
         let mut reserved = file.allocate(target);
@@ -167,6 +163,21 @@ impl Writer {
         }
         self.allocated = target;
         Ok(())
+    }
+
+    fn is_small(&self, end: u64) -> bool {
+        end <= SMALL_LOG && self.segment.base == Offset::ZERO && self.options.durability == Durability::Sync
+    }
+
+    /// As [`reserve`](Self::reserve), but a small log asks for nothing within the page that it has. Those calls would take most of a round's
+    /// time. The write may then lack space, so this is only for logs that would just wait for it.
+    pub(super) fn reserve_in_round(&mut self, log: &LogCore, end: u64) -> Result<(), WriteFailure> {
+        let retention = &self.options.retention;
+        let may_wait = retention.ceiling.is_none() && retention.when_full != WhenFull::TrimOldest;
+        if may_wait && self.is_small(end) && end <= self.allocated.next_multiple_of(PAGE) {
+            self.allocated = self.allocated.max(end);
+        }
+        self.reserve(log, end)
     }
 
     /// The zeros to write after a commit of `len` bytes.

@@ -218,7 +218,7 @@ impl LogCore {
         let mut state = locked(&self.state);
         let before = state.queue.times.newest();
         let done = append(&mut state);
-        let mut left = (done.is_ok() && state.must_schedule()).then(|| state.effort());
+        let mut left = (done.is_ok() && state.must_schedule()).then(|| self.effort(&state));
         let by_caller = by == WriteBy::CallerIfIdle && left.is_some() && state.may_write_at_once(before);
         drop(state);
         if by_caller && !self.env.cache.is_over_budget() {

@@ -5,7 +5,7 @@
 //! then, because the store holds the data directory's lock and nobody else can have written.
 //!
 //! A file that a log writes through is closed only when nothing in it waits for a sync. What does is synced first, through that
-//! same file; so no sync ever vouches for writes through another descriptor. A log that is being committed is not evicted, and
+//! same file; so no sync ever vouches for writes through another descriptor. Batches that the journal has made durable wait for none. A log that is being committed is not evicted, and
 //! an idle one only when its queue is empty.
 //!
 //! Logs are evicted from the front of a queue, for three reasons:
@@ -147,7 +147,9 @@ impl<L: Evict> LogCache<L> {
     /// Makes way for one more open file, as far as logs can be evicted.
     pub(super) fn make_way_for_file(&self) {
         if self.open_files() >= self.max_files {
-            self.evict_until(EvictReason::Files, |cache| cache.open_files() < cache.max_files);
+            // Several at a time, since each eviction first searches for unused logs.
+            let enough = self.max_files - self.max_files / 128;
+            self.evict_until(EvictReason::Files, |cache| cache.open_files() < enough);
         }
     }
 

@@ -8,9 +8,9 @@ use std::io;
 use netchan_proto::batch::{BatchHeader, BatchKind, HEADER_LEN};
 use netchan_proto::{Digest, LogId, LogInfo, Offset, Timestamp};
 
-use super::file::read_exactly;
 use super::scan::{Checked, Window, check, search};
 use super::segment::{HEAD_LEN, Segment, SegmentHead, base_of};
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open};
 use crate::meta::Meta;
 

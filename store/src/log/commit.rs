@@ -4,8 +4,8 @@
 //! operation. After a failed sync the writer is stopped, and after a failed write that did not just lack disk space: nothing is tried
 //! again on the same file.
 //!
-//! A large group starts its writeback while it is still being written, which gains up to a fifth without a second thread. Each log
-//! syncs its own file: with 1,000 busy logs, neither `syncfs` nor a shared journal is measurably faster.
+//! A large group starts its writeback while it is still being written, which gains up to a fifth without a second thread. Small
+//! groups of many logs share their sync in a [round](super::round) instead.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -16,13 +16,14 @@ use netchan_proto::{Durability, Epoch, Timestamp};
 use super::committer::{CommitTarget, Effort, Timer};
 use super::handle::LogCore;
 use super::log_clock::{self, ClockChange};
-use super::state::{Refusal, SpaceLimit};
+use super::state::{Refusal, SpaceLimit, State};
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
 use crate::disk::DiskFile;
 use crate::error::is_shortage;
 use crate::sync::locked;
+use crate::table_sizes::MAX_SHARED_COMMIT;
 use crate::{StoreError, WhenFull, reserve};
 
 /// About the most bytes of batches written at once, and covered by one sync.
@@ -34,10 +35,14 @@ impl CommitTarget for LogCore {
     fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort> {
         let left = match effort {
             Effort::Write => self.commit_by_write(now),
-            Effort::Disk => self.commit_scheduled(&mut locked(&self.writer), now),
+            Effort::Small | Effort::Disk => self.commit_scheduled(&mut locked(&self.writer), now),
         };
         self.env.cache.shrink();
         left
+    }
+
+    fn commit_round(logs: &[Arc<LogCore>], now: Timestamp) -> Vec<Option<Effort>> {
+        super::round::commit(logs, now)
     }
 
     fn on_timer(&self, timer: Timer, now: Timestamp) {
@@ -53,11 +58,25 @@ impl LogCore {
     /// Commits a group for a log that is marked as scheduled. Says what it has to be scheduled again for.
     fn commit_scheduled(&self, writer: &mut Writer, now: Timestamp) -> Option<Effort> {
         writer.commit(self, now, false);
-        // Before another thread gets the writer and finds that it can continue. A stalled log has a timer instead.
+        self.next_effort(writer)
+    }
+
+    /// Decides after a commit whether the log stays scheduled. That must happen before another thread gets the writer and finds that it
+    /// can continue. A stalled log has a timer instead.
+    pub(super) fn next_effort(&self, writer: &Writer) -> Option<Effort> {
         let mut state = locked(&self.state);
         state.is_scheduled = writer.stalled.is_none()
             && (!state.queue.is_empty() || (state.sync_wanted > writer.durable && state.failure().is_none()));
-        state.is_scheduled.then(|| state.effort())
+        state.is_scheduled.then(|| self.effort(&state))
+    }
+
+    /// Estimates the cost of the next commit.
+    pub(super) fn effort(&self, state: &State) -> Effort {
+        if state.durability != Durability::Sync {
+            return Effort::Write;
+        }
+        let may_share = self.env.journal.is_enabled() && !self.is_state_log();
+        if may_share && state.queue.byte_len() <= MAX_SHARED_COMMIT { Effort::Small } else { Effort::Disk }
     }
 
     /// As [`commit_scheduled`](Self::commit_scheduled), if that takes one write and no other thread commits the log.
@@ -224,6 +243,12 @@ impl Writer {
             }
             return Err(failure);
         }
+        self.release(log, queued_bytes);
+        Ok(())
+    }
+
+    /// Frees the room that committed batches took in the queue.
+    pub(super) fn release(&self, log: &LogCore, queued_bytes: usize) {
         let room = log.room(&self.options.retention);
         let mut wake = Vec::new();
         {
@@ -232,10 +257,9 @@ impl Writer {
             state.release(queued_bytes, &mut wake);
         }
         wake_all(wake);
-        Ok(())
     }
 
-    fn encode(&mut self, log: &LogCore, batch: BatchBuilder, epoch: Epoch) -> StoredBatch {
+    pub(super) fn encode(&mut self, log: &LogCore, batch: BatchBuilder, epoch: Epoch) -> StoredBatch {
         let (header, bytes) = batch.finish_as(self.stamp(log, epoch), self.options.compression);
         self.previous_crc = header_crc(&bytes);
         self.digest = self.digest.map(|digest| digest.with(&header, &bytes));
@@ -274,7 +298,7 @@ impl Writer {
         Ok(())
     }
 
-    fn write_batches(
+    pub(super) fn write_batches(
         &mut self,
         log: &LogCore,
         batches: &[StoredBatch],
@@ -285,7 +309,9 @@ impl Writer {
         let end = last.header.next_offset();
         let mut parts: Vec<IoSlice<'_>> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        parts.extend(self.zeros_after(len));
+        if sync {
+            parts.extend(self.zeros_after(len));
+        }
         let file = self.open_file(log)?;
         let (done, at) =
             if sync { write_pieces(&*file, &parts[..batches.len() - 1], self.pos)? } else { (0, self.pos) };
@@ -314,7 +340,7 @@ impl Writer {
         Ok(())
     }
 
-    fn sync(&mut self, log: &LogCore) -> Result<(), WriteFailure> {
+    pub(super) fn sync(&mut self, log: &LogCore) -> Result<(), WriteFailure> {
         // The file is open: an eviction syncs it before it closes it.
         let file = self.file.as_ref().ok_or_else(|| io::Error::other("the file was closed before its sync"));
         let (counters, clock) = (&log.env.counters, &*log.env.options.clock);

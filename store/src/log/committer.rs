@@ -1,8 +1,8 @@
-//! Runs the commits, timers, deadlines, cache sweeps and work on keys of all logs: in a small pool of threads, or in the caller of `run_commits` or
+//! Runs the commits, timers, deadlines, checkpoints, cache sweeps and work on keys of all logs: in a small pool of threads, or in the caller of `run_commits` or
 //! `poll_commits`.
 //!
 //! A log is in the queue at most once, and one thread at a time works on it. Meanwhile its appends gather, and the next commit
-//! takes them all: there is no other group commit.
+//! takes them all. While many logs have small commits, one thread takes them together in [rounds](super::rounds).
 //!
 //! The pool grows while logs are queued and no thread is free. One busy log needs a thread or two; a thousand logs get as many
 //! concurrent syncs as there are threads. The pool does not shrink: a waiting thread costs a few pages of memory.
@@ -20,7 +20,8 @@ use netchan_proto::{ChannelName, Timestamp};
 
 use super::cache::{Evict, LogCache};
 use super::deadlines::Deadlines;
-use crate::clock::Clock;
+use super::rounds::Rounds;
+use crate::clock::{Clock, nanos};
 use crate::sync::{Builder, Condvar, JoinHandle, Mutex, MutexGuard, locked};
 
 /// A thread checks its timers at least this often, in case the clock jumped.
@@ -35,6 +36,8 @@ const BACKWARD_JUMP: i64 = 1_000_000_000;
 pub(crate) enum Effort {
     /// One write to the page cache.
     Write,
+    /// One small write and a sync, which it can share with other logs.
+    Small,
     /// Waiting for the disk: a sync, or opening or extending a file.
     Disk,
 }
@@ -43,6 +46,9 @@ pub(crate) enum Effort {
 pub(crate) trait CommitTarget {
     /// Commits a group of batches, unless that is known to take more than `effort`. Says what is left to do.
     fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort>;
+
+    /// Commits a group of each log with one sync. Says for each what is left to do.
+    fn commit_round(logs: &[Arc<Self>], now: Timestamp) -> Vec<Option<Effort>>;
 
     /// Does what is due at `now`.
     fn on_timer(&self, timer: Timer, now: Timestamp);
@@ -59,6 +65,8 @@ pub(crate) struct Timer {
 }
 
 type DeadlineHandler = Box<dyn Fn(&ChannelName, Timestamp) + Send + Sync>;
+/// Returns the time until it has to run again.
+type CheckpointHandler = Box<dyn Fn(Timestamp) -> Option<Duration> + Send + Sync>;
 
 pub(crate) struct Committer<L> {
     queue: Mutex<Queue<L>>,
@@ -68,22 +76,26 @@ pub(crate) struct Committer<L> {
     sweep_interval: Duration,
     threads: Mutex<Vec<JoinHandle<()>>>,
     on_deadline: OnceLock<DeadlineHandler>,
+    on_checkpoint: OnceLock<CheckpointHandler>,
 }
 
 struct Queue<L> {
     /// Threads that may still be started.
     spare_threads: usize,
     waiting_threads: usize,
-    /// Logs with something to commit, by the effort that it takes.
-    for_write: VecDeque<Arc<L>>,
-    for_disk: VecDeque<Arc<L>>,
+    /// Logs with something to commit, by the effort that it takes. Each has the number of its arrival.
+    for_write: VecDeque<(u64, Arc<L>)>,
+    for_small: VecDeque<(u64, Arc<L>)>,
+    for_disk: VecDeque<(u64, Arc<L>)>,
+    arrivals: u64,
+    rounds: Rounds,
     /// Logs with work on their keys, and whether such work was taken last.
     for_keys: VecDeque<Arc<L>>,
     was_keys_turn: bool,
     /// Further threads that may take logs from `for_write` now.
     spare_writers: usize,
-    /// The effort of the last commit that was taken. The other one is next, so that neither starves.
-    last_effort: Effort,
+    /// Whether the last commit that was taken was a write. Writes and syncs take turns, so that neither starves.
+    was_write: bool,
     timers: BTreeMap<Timer, Weak<L>>,
     /// Timers set before the clock went back. They run at once.
     overtaken: VecDeque<(Timer, Weak<L>)>,
@@ -91,8 +103,10 @@ struct Queue<L> {
     latest: Option<Timestamp>,
     timers_made: u64,
     next_sweep: Option<Timestamp>,
+    next_checkpoint: Option<Timestamp>,
+    is_checkpointing: bool,
     deadlines: Deadlines,
-    /// The threads that sweep, handle a deadline or work on keys, and how many may. The others stay free for commits.
+    /// The threads that sweep, run a checkpoint, handle a deadline or work on keys, and how many may. The others stay free for commits.
     at_upkeep: usize,
     max_at_upkeep: usize,
     started_threads: usize,
@@ -103,9 +117,11 @@ struct Queue<L> {
 
 enum Work<L> {
     Commit(Arc<L>, Effort),
+    Round(Vec<Arc<L>>),
     Timer(Arc<L>, Timer),
     Keys(Arc<L>),
     Sweep,
+    Checkpoint,
     Deadline(ChannelName),
 }
 
@@ -115,16 +131,21 @@ impl<L> Queue<L> {
             spare_threads: 0,
             waiting_threads: 0,
             for_write: VecDeque::new(),
+            for_small: VecDeque::new(),
             for_disk: VecDeque::new(),
+            arrivals: 0,
+            rounds: Rounds::default(),
             for_keys: VecDeque::new(),
             was_keys_turn: false,
             spare_writers: 1,
-            last_effort: Effort::Disk,
+            was_write: false,
             timers: BTreeMap::new(),
             overtaken: VecDeque::new(),
             latest: None,
             timers_made: 0,
             next_sweep: None,
+            next_checkpoint: None,
+            is_checkpointing: false,
             deadlines: Deadlines::default(),
             at_upkeep: 0,
             max_at_upkeep: 1,
@@ -139,6 +160,7 @@ impl<L> Queue<L> {
             // Otherwise nothing would be due for as long as the clock was ahead.
             self.overtaken.extend(std::mem::take(&mut self.timers));
             self.next_sweep = self.next_sweep.map(|due| due.min(now));
+            self.next_checkpoint = self.next_checkpoint.map(|due| due.min(now));
             self.deadlines.shift(now.0.saturating_sub(latest.0));
             self.latest = None;
         }
@@ -158,9 +180,18 @@ impl<L> Queue<L> {
                 return Some(Work::Timer(log, timer));
             }
         }
+        if self.checkpoint_due().is_some_and(|due| due <= now) {
+            (self.next_checkpoint, self.is_checkpointing) = (None, true);
+            self.at_upkeep += 1;
+            return Some(Work::Checkpoint);
+        }
         // Keys take turns with the rest, since a single thread may always have commits, and a large index takes long to build.
         let keys = if std::mem::take(&mut self.was_keys_turn) { None } else { self.take_keys() };
         keys.or_else(|| self.take_commit()).or_else(|| self.take_upkeep(now)).or_else(|| self.take_keys())
+    }
+
+    fn checkpoint_due(&self) -> Option<Timestamp> {
+        self.next_checkpoint.filter(|_| !self.is_checkpointing && !self.is_stopping)
     }
 
     fn has_keys(&self) -> bool {
@@ -192,19 +223,47 @@ impl<L> Queue<L> {
     }
 
     fn take_commit(&mut self) -> Option<Work<L>> {
-        let writes = self.has_write() && (self.last_effort == Effort::Disk || self.for_disk.is_empty());
-        let effort = if writes { Effort::Write } else { Effort::Disk };
-        let log = self.logs(effort).pop_front()?;
-        self.spare_writers -= usize::from(writes);
-        self.last_effort = effort;
+        let first = |logs: &VecDeque<(u64, Arc<L>)>| logs.front().map_or(u64::MAX, |(arrival, _)| *arrival);
+        let effort = if self.has_write() && !(self.was_write && self.has_sync()) {
+            Effort::Write
+        } else if self.has_small() && first(&self.for_small) < first(&self.for_disk) {
+            Effort::Small
+        } else {
+            Effort::Disk
+        };
+        if effort == Effort::Small
+            && let Some(count) = self.rounds.begin(self.for_small.len())
+        {
+            self.was_write = false;
+            return Some(Work::Round(self.for_small.drain(..count).map(|(_, log)| log).collect()));
+        }
+        let (_, log) = self.logs(effort).pop_front()?;
+        self.was_write = effort == Effort::Write;
+        self.spare_writers -= usize::from(self.was_write);
+        self.rounds.alone += usize::from(effort == Effort::Small);
         Some(Work::Commit(log, effort))
     }
 
-    fn logs(&mut self, effort: Effort) -> &mut VecDeque<Arc<L>> {
+    fn logs(&mut self, effort: Effort) -> &mut VecDeque<(u64, Arc<L>)> {
         match effort {
             Effort::Write => &mut self.for_write,
+            Effort::Small => &mut self.for_small,
             Effort::Disk => &mut self.for_disk,
         }
+    }
+
+    fn push(&mut self, log: Arc<L>, effort: Effort) {
+        self.arrivals += 1;
+        let arrival = self.arrivals;
+        self.logs(effort).push_back((arrival, log));
+    }
+
+    fn has_small(&self) -> bool {
+        self.rounds.may_begin(self.for_small.len())
+    }
+
+    fn has_sync(&self) -> bool {
+        self.has_small() || !self.for_disk.is_empty()
     }
 
     fn has_write(&self) -> bool {
@@ -213,13 +272,13 @@ impl<L> Queue<L> {
 
     /// Returns whether one more thread would find something to commit.
     fn has_commit(&self) -> bool {
-        self.has_write() || !self.for_disk.is_empty()
+        self.has_write() || self.has_sync()
     }
 
-    /// The time of the next timer, sweep or deadline.
+    /// The time of the next timer, sweep, checkpoint or deadline.
     fn due(&self) -> Option<Timestamp> {
         let timer = self.timers.first_key_value().map(|(timer, _)| timer.when);
-        [timer, self.next_sweep, self.next_deadline()].into_iter().flatten().min()
+        [timer, self.next_sweep, self.checkpoint_due(), self.next_deadline()].into_iter().flatten().min()
     }
 }
 
@@ -228,15 +287,17 @@ impl<L: CommitTarget + Evict> Committer<L> {
         clock: Arc<dyn Clock>,
         cache: Arc<LogCache<L>>,
         idle_after: Duration,
+        round_limit: usize,
     ) -> Arc<Committer<L>> {
         Arc::new(Committer {
-            queue: Mutex::new(Queue::new()),
+            queue: Mutex::new(Queue { rounds: Rounds::with_limit(round_limit), ..Queue::new() }),
             work: Condvar::new(),
             clock,
             cache,
             sweep_interval: idle_after.max(MIN_SWEEP_INTERVAL),
             threads: Mutex::default(),
             on_deadline: OnceLock::new(),
+            on_checkpoint: OnceLock::new(),
         })
     }
 
@@ -249,7 +310,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
         }
         // Otherwise a thread is on its way already, and calls the next one.
         let had_commit = queue.has_commit();
-        queue.logs(effort).push_back(log);
+        queue.push(log, effort);
         if !had_commit && queue.has_commit() {
             self.notify(queue);
         }
@@ -268,8 +329,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
     pub(crate) fn sweep_later(&self, now: Timestamp) {
         let mut queue = locked(&self.queue);
         if queue.next_sweep.is_none() {
-            let nanos = i64::try_from(self.sweep_interval.as_nanos()).unwrap_or(i64::MAX);
-            queue.next_sweep = Some(now.plus_nanos(nanos));
+            queue.next_sweep = Some(now.plus_nanos(nanos(self.sweep_interval)));
             self.notify(queue);
         }
     }
@@ -296,6 +356,24 @@ impl<L: CommitTarget + Evict> Committer<L> {
         self.on_deadline.get_or_init(|| Box::new(handler));
     }
 
+    /// Sets what runs when a checkpoint is due, once.
+    pub(crate) fn on_checkpoint(
+        &self,
+        handler: impl Fn(Timestamp) -> Option<Duration> + Send + Sync + 'static,
+    ) {
+        self.on_checkpoint.get_or_init(|| Box::new(handler));
+    }
+
+    /// Has that handler run `after` this time, unless it runs sooner.
+    pub(crate) fn checkpoint_in(&self, now: Timestamp, after: Option<Duration>) {
+        let Some(due) = after.map(|after| now.plus_nanos(nanos(after))) else { return };
+        let mut queue = locked(&self.queue);
+        if queue.next_checkpoint.is_none_or(|next| due < next) {
+            queue.next_checkpoint = Some(due);
+            self.notify(queue);
+        }
+    }
+
     pub(crate) fn remove_deadline(&self, name: &ChannelName) {
         locked(&self.queue).deadlines.remove(name);
     }
@@ -304,7 +382,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
     pub(crate) fn set_deadline(&self, name: &ChannelName, now: Timestamp, after: Duration) {
         let mut queue = locked(&self.queue);
         let before = queue.due();
-        queue.deadlines.set(name, now.plus_nanos(i64::try_from(after.as_nanos()).unwrap_or(i64::MAX)));
+        queue.deadlines.set(name, now.plus_nanos(nanos(after)));
         if queue.due() != before {
             self.notify(queue);
         }
@@ -356,14 +434,31 @@ impl<L: CommitTarget + Evict> Committer<L> {
                 let left = catch_unwind(AssertUnwindSafe(|| log.commit(effort, now)));
                 let mut queue = locked(&self.queue);
                 queue.spare_writers += usize::from(effort == Effort::Write);
+                queue.rounds.alone -= usize::from(effort == Effort::Small);
                 match left {
-                    Ok(Some(effort)) => queue.logs(effort).push_back(log),
+                    Ok(Some(effort)) => queue.push(log, effort),
                     Ok(None) => {}
                     Err(panic) => {
                         self.work.notify_one();
                         resume_unwind(panic);
                     }
                 }
+            }
+            Work::Round(logs) => {
+                let left = catch_unwind(AssertUnwindSafe(|| L::commit_round(&logs, now)));
+                let left = left.unwrap_or_else(|_| vec![Some(Effort::Disk); logs.len()]);
+                let mut queue = locked(&self.queue);
+                queue.rounds.running -= 1;
+                for (log, effort) in logs.iter().zip(left) {
+                    effort.into_iter().for_each(|effort| queue.push(Arc::clone(log), effort));
+                }
+            }
+            Work::Checkpoint => {
+                let due_in = self.on_checkpoint.get().and_then(|handler| handler(now));
+                self.checkpoint_in(now, due_in);
+                let mut queue = locked(&self.queue);
+                queue.is_checkpointing = false;
+                queue.at_upkeep -= 1;
             }
             Work::Timer(log, timer) => log.on_timer(timer, now),
             Work::Keys(log) => {
@@ -412,6 +507,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
         }
         let mut queue = locked(&self.queue);
         queue.for_write.clear();
+        queue.for_small.clear();
         queue.for_disk.clear();
     }
 }
@@ -488,11 +584,13 @@ mod tests {
 
     fn taken(spare_writers: usize) -> String {
         let mut queue = Queue { spare_writers, ..Queue::new() };
-        queue.for_write.extend("abc".chars().map(Arc::new));
-        queue.for_disk.extend("XYZ".chars().map(Arc::new));
+        "abc".chars().for_each(|log| queue.push(Arc::new(log), Effort::Write));
+        for (log, effort) in [('X', Effort::Disk), ('Y', Effort::Small), ('Z', Effort::Disk)] {
+            queue.push(Arc::new(log), effort);
+        }
         let next = || match queue.take(Timestamp(0))? {
             Work::Commit(log, _) => Some(*log),
-            Work::Timer(..) | Work::Keys(_) | Work::Sweep | Work::Deadline(_) => None,
+            _ => None,
         };
         let taken = std::iter::from_fn(next).collect();
         assert!(!queue.has_commit());

@@ -72,7 +72,7 @@ impl LogCore {
             Cause::Idle { unused, grace } => {
                 let Some(heard) = pins.last_heard(self, before, is_queue) else { return true };
                 let clock = &*self.env.options.clock;
-                let used = clock.now().plus_nanos(-super::writer::nanos(unused.min(SILENCE)));
+                let used = clock.now().plus_nanos(-crate::clock::nanos(unused.min(SILENCE)));
                 let is_abandoned = grace.is_over(heard.max(used), clock);
                 if is_abandoned {
                     tracing::warn!(

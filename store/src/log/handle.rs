@@ -20,6 +20,7 @@ use crate::StoreOptions;
 use crate::counters::Counters;
 use crate::disk::{Disk, DiskLock};
 use crate::error::in_units;
+use crate::journal::Journal;
 use crate::link::Tracker;
 use crate::sync::{Mutex, locked};
 
@@ -28,7 +29,8 @@ pub(crate) struct Env {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) options: StoreOptions,
     pub(crate) committer: Arc<Committer<LogCore>>,
-    pub(crate) counters: Counters,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) journal: Journal,
     pub(crate) cache: Arc<LogCache<LogCore>>,
     pub(crate) pins: RetentionPins<LogCore>,
     pub(crate) key_memory: Arc<KeyMemory>,

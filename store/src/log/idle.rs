@@ -9,7 +9,8 @@ use super::closed::CloseNote;
 use super::handle::{Log, LogCore};
 use super::log_clock::{LogClock, Reading};
 use super::state::{Refusal, State};
-use super::writer::{Writer, nanos};
+use super::writer::Writer;
+use crate::clock::nanos;
 use crate::meta::Meta;
 use crate::sync::locked;
 

@@ -6,8 +6,8 @@
 //! |---|---|
 //! | `results`, `buffers` | what calls take and return; memory for reads |
 //! | `log_clock` | the times of records, also when the clock is set back |
-//! | `file`, `scan`, `epochs`, `producers`, `index`, `segment`, `torn_tail`, `uncertain`, `closed` | a segment's file: its head, its batches, and where they begin |
-//! | `cache`, `open_files`, `deadlines`, `committer`, `pins` | shared by the logs of a store: which to evict, which to commit, what cursors pin |
+//! | `scan`, `epochs`, `producers`, `index`, `segment`, `torn_tail`, `uncertain`, `closed` | a segment's file: its head, its batches, and where they begin |
+//! | `cache`, `open_files`, `deadlines`, `rounds`, `committer`, `pins` | shared by the logs of a store: which to evict, which to commit, what cursors pin |
 //! | `claims` | which publisher may append as a producer |
 //! | `waiters`, `queue`, `tail` | wakers; batches before and after their commit |
 //! | `segment_size`, `size_limits` | how large segments may grow; which limits of a log's size it can have together |
@@ -16,7 +16,7 @@
 //! | `append`, `poll`, `read`, `seek`, `lag`, `info` | what senders and readers call |
 //! | `gate`, `retention` | whether records are still needed; which segments to delete, and their removal |
 //! | `keys` | the index of keys, and the cleaning of old records; the rows above it only hold its state and tell it of changes |
-//! | `commit`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
+//! | `commit`, `round`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
 //! | `settings`, `truncate`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
 //!
 //! Locks are taken in the order writer, state. No waker is called while the state's lock is held.
@@ -31,7 +31,6 @@ mod commit;
 pub(crate) mod committer;
 mod deadlines;
 pub(crate) mod epochs;
-pub(crate) mod file;
 pub(crate) mod gate;
 mod handle;
 mod idle;
@@ -52,6 +51,8 @@ mod read;
 mod recover;
 mod results;
 mod retention;
+mod round;
+mod rounds;
 pub(crate) mod scan;
 mod seek;
 pub(crate) mod segment;

@@ -12,13 +12,13 @@ use netchan_proto::crc::{RunningCrc, crc32c};
 use netchan_proto::{Offset, Timestamp};
 
 use super::buffers::Buffer;
-use super::file::read_into;
 use super::handle::{Log, LogCore};
 use super::results::{Batches, Part, TailRead};
 use super::scan::{Location, Window, search};
 use super::segment::Segment;
 use crate::LogError;
 use crate::disk::DiskFile;
+use crate::disk::read::read_into;
 use crate::sync::locked;
 
 /// Closed segments of one log that are kept open for readers.

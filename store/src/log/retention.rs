@@ -22,7 +22,7 @@ use super::handle::LogCore;
 use super::segment::Segment;
 use super::state::SpaceLimit;
 use super::waiters::wake_all;
-use super::writer::nanos;
+use crate::clock::nanos;
 use crate::sync::locked;
 use crate::{LogOptions, Retention};
 

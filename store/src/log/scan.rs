@@ -7,8 +7,8 @@ use netchan_proto::batch::{BatchHeader, HEADER_LEN, MAGIC, header_crc};
 use netchan_proto::crc::crc32c;
 use netchan_proto::limits::MAX_BATCH;
 
-use super::file::read_exactly;
 use crate::disk::DiskFile;
+use crate::disk::read::read_exactly;
 
 /// Bytes read at a time to search for a batch after damage.
 const SEARCH_CHUNK: usize = 1 << 20;

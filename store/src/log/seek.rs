@@ -6,7 +6,6 @@ use netchan_proto::batch::{Batch, BatchHeader};
 use netchan_proto::{Epoch, Offset, Position, Start, Timestamp};
 
 use super::epochs::is_after;
-use super::file::read_exactly;
 use super::handle::{Log, LogCore};
 use super::log_clock::Reading;
 use super::read::Extent;
@@ -15,6 +14,7 @@ use super::scan::Location;
 use super::segment::Segment;
 use crate::LogError;
 use crate::disk::DiskFile;
+use crate::disk::read::read_exactly;
 use crate::sync::locked;
 
 impl Log {

@@ -8,9 +8,9 @@ use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{ChannelName, Digest, Epoch, LogId, Offset, Timestamp};
 
 use super::epochs::Epochs;
-use super::file::read_exactly;
 use super::index::Index;
 use super::producers::{ENTRY_LEN, Producers};
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open};
 use crate::error::{is_short_of_files, is_shortage};
 use crate::sync::{Mutex, MutexGuard, locked};

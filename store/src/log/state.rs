@@ -11,7 +11,6 @@ use netchan_proto::{
 
 use super::cache::CountedBytes;
 use super::claims::Claims;
-use super::committer::Effort;
 use super::epochs::{Epochs, number_at};
 use super::keys::Recent;
 use super::log_clock::LogClock;
@@ -400,11 +399,6 @@ impl State {
     #[inline]
     pub(super) fn must_schedule(&mut self) -> bool {
         !std::mem::replace(&mut self.is_scheduled, true)
-    }
-
-    /// Estimates the cost of the next commit from the durability.
-    pub(super) fn effort(&self) -> Effort {
-        if self.durability == Durability::Sync { Effort::Disk } else { Effort::Write }
     }
 
     /// Whether the record just appended to an empty queue, after one at `before`, may be visible before a sync and is among the

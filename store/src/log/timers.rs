@@ -6,8 +6,9 @@ use netchan_proto::Timestamp;
 
 use super::committer::Timer;
 use super::handle::LogCore;
-use super::writer::{Writer, nanos};
+use super::writer::Writer;
 use crate::Retention;
+use crate::clock::nanos;
 use crate::sync::locked;
 
 /// How long a log waits after a shortage before it tries again, and until it is trimmed when it has too many records.

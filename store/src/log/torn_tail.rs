@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use netchan_proto::Offset;
 
-use super::file::read_exactly;
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open};
 use crate::quarantine;
 

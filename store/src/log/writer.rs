@@ -16,6 +16,7 @@ use super::tail::StoredBatch;
 use super::torn_tail::TornTail;
 use super::uncertain::Uncertain;
 use crate::LogOptions;
+use crate::clock::nanos;
 use crate::disk::DiskFile;
 use crate::error::{is_short_of_space, is_shortage};
 use crate::link::Ticket;
@@ -87,18 +88,23 @@ impl Writer {
     /// Whether committing the queue takes one write to an open file with reserved space, and no sync.
     pub(super) fn needs_only_a_write(&self, state: &State) -> bool {
         let end = self.pos + (state.queue.byte_len() as u64).next_multiple_of(8);
-        !self.is_stopped
-            && self.options.durability != Durability::Sync
+        self.options.durability != Durability::Sync
             && self.file.is_some()
+            && self.has_nothing_to_mend(state)
+            && end <= self.allocated.min(self.segment_limit())
+            && state.epochs.last() <= self.synced_epoch
+            && state.sync_wanted <= self.durable
+    }
+
+    /// Returns true if the log works, and nothing has to come before its next write.
+    pub(super) fn has_nothing_to_mend(&self, state: &State) -> bool {
+        !self.is_stopped
             && self.stalled.is_none()
             && !self.must_roll
             && !self.must_sync_dir
             && self.torn_tail.is_none()
             && self.uncertain.is_none()
             && state.queue.times.is_saved()
-            && end <= self.allocated.min(self.segment_limit())
-            && state.epochs.last() <= self.synced_epoch
-            && state.sync_wanted <= self.durable
     }
 
     /// Whether the log was opened with records or a seal that are still not known to be on disk.
@@ -162,8 +168,4 @@ pub(super) fn fatal(action: &'static str) -> impl FnOnce(io::Error) -> WriteFail
 /// For operations before anything is written: they can be tried again after a shortage.
 pub(super) fn retryable(action: &'static str) -> impl FnOnce(io::Error) -> WriteFailure {
     move |source| WriteFailure { action, may_retry: is_shortage(&source), source }
-}
-
-pub(super) fn nanos(time: Duration) -> i64 {
-    i64::try_from(time.as_nanos()).unwrap_or(i64::MAX)
 }

@@ -9,8 +9,8 @@ use netchan_proto::{Digest, LogId};
 
 use super::verify_segment::{CHUNK, FoundBatch, batch_at, len_without_zeros};
 use crate::StoreError;
+use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open};
-use crate::log::file::read_exactly;
 use crate::log::scan::{Location, Window};
 use crate::log::segment::{SegmentHead, is_segment};
 use crate::meta::{self, Meta, failed, join};

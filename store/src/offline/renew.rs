@@ -5,7 +5,7 @@
 //! 3. The state log is changed to the new ids, and the copies replace the logs. This can be repeated.
 //! 4. `node` gets the new id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 
@@ -63,14 +63,15 @@ fn renew(
 ) -> Result<NodeId, StoreError> {
     if !meta::is_renewing(disk)? {
         check(disk)?;
-        copy_logs(disk, store).inspect_err(|_| drop(directory::remove_copies(disk)))?;
+        let give_up = || directory::remove_copies(disk, &directory::list(disk)?);
+        copy_logs(disk, store).inspect_err(|_| drop(give_up()))?;
     }
     // The bucket belongs to the original.
     Link::remove(disk)?;
     // Also when it is there: the run that wrote it may have failed to sync it.
     meta::replace(disk, "", "node", meta::RENEWING)?;
     let mut ids = BTreeMap::new();
-    for old in directory::copies(disk)? {
+    for old in directory::copies(&directory::list(disk)?) {
         let path = join(&copy_path(old), "meta");
         let meta = read_decoded(disk, &path, Meta::decode).map_err(failed("reading", &path))?;
         ids.insert(
@@ -112,7 +113,7 @@ fn check(disk: &dyn Disk) -> Result<(), StoreError> {
 }
 
 fn copy_logs(disk: &dyn Disk, store: &Store) -> Result<(), StoreError> {
-    for meta in directory::channels(disk, Commit::Manual)? {
+    for meta in directory::channels(disk, directory::list(disk)?, Commit::Manual, &HashMap::new())? {
         copy_log(disk, &directory::path(meta.id), &copy_path(meta.id), &meta, LogId(store.new_id()))?;
     }
     disk.sync_dir("channels").map_err(failed("syncing", "channels"))

@@ -14,6 +14,7 @@ use super::repair_log::{Repair, RepairReport, RepairStep};
 use super::repair_segments::LogRepair;
 use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
+use crate::journal::{self, Journal, Overlay};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
 use crate::store::directory::is_marked;
@@ -50,11 +51,18 @@ pub fn repair(
     if meta::is_renewing(disk)? {
         return Err(StoreError::Renewing);
     }
+    let overlay =
+        is_dry_run.then(|| journal::read(disk).map(|found| Overlay::new(disk, found))).transpose()?;
+    let disk = overlay.as_ref().map_or(disk, |overlay| overlay);
     let mut logs = find_logs(disk)?;
     for name in names {
         if !logs.iter().any(|log| log.name.as_ref() == Some(name)) {
             return Err(StoreError::NoChannel { name: name.clone() });
         }
+    }
+    if !is_dry_run {
+        // Holes that the journal fills are no damage, and its entries would be out of place in a repaired segment.
+        Journal::replay(disk)?;
     }
     if names.is_empty() {
         if let Some(node) = repair_node(disk, is_dry_run)? {

@@ -10,8 +10,8 @@ use netchan_proto::batch::{BatchHeader, BatchKind, HEADER_LEN, PRODUCER_PREFIX, 
 use netchan_proto::{Digest, LogId, Offset, Timestamp};
 
 use crate::disk::DiskFile;
+use crate::disk::read::read_exactly;
 use crate::log::epochs::Epochs;
-use crate::log::file::read_exactly;
 use crate::log::producers::Producers;
 use crate::log::scan::{Checked, Location, Window, check, search};
 use crate::log::segment::SegmentHead;

@@ -17,6 +17,7 @@ use super::verify_report::{VerifyProgress, VerifyReport};
 use super::verify_segment::{Chain, SegmentCheck};
 use crate::StoreError;
 use crate::disk::{Disk, Open, if_found};
+use crate::journal::{self, Overlay};
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
 use crate::meta::{self, Meta, join};
@@ -49,13 +50,13 @@ pub fn verify(
     if meta::is_renewing(disk).map_err(io::Error::other)? {
         return Err(io::Error::other(StoreError::Renewing));
     }
+    let (damaged_journal, disk) = with_journal(disk).map_err(io::Error::other)?;
+    let disk = &disk;
     let logs = find_logs(disk, names)?;
     let notes = close_notes(disk)?;
     let total = logs.iter().map(|(_, dir)| segment_bytes(disk, dir)).sum();
-    if names.is_empty()
-        && let Some(node) = verify_node(disk)?
-    {
-        each(node);
+    if names.is_empty() {
+        verify_node(disk)?.into_iter().chain(damaged_journal).for_each(&mut each);
     }
     let mut read = 0;
     for (name, dir) in logs {
@@ -70,6 +71,18 @@ pub fn verify(
         }
     }
     Ok(())
+}
+
+/// A report if the commit journal is damaged, and the disk with the records that only the journal has.
+fn with_journal(disk: &dyn Disk) -> Result<(Option<VerifyReport>, Overlay<&dyn Disk>), StoreError> {
+    let (found, mut report) = (journal::read(disk)?, VerifyReport::default());
+    // Rounds that are written during the reading look like damage, but not twice at the same place.
+    let again = if found.damage.is_empty() { Vec::new() } else { journal::read(disk)?.damage };
+    for (path, byte) in found.damage.iter().filter(|damage| again.contains(damage)) {
+        let what = "the commit journal is damaged; after a power cut, the newest records of some channels may be lost";
+        report.add_problem(path, *byte, None, what);
+    }
+    Ok(((!report.is_intact()).then_some(report), Overlay::new(disk, found)))
 }
 
 /// The directories of the channels `names`; or of all channels in the order of names, then those without a name, then the state log.

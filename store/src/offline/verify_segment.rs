@@ -10,7 +10,7 @@ use netchan_proto::{Digest, Epoch, LogId, Offset, Timestamp};
 
 use super::verify_report::VerifyReport;
 use crate::disk::DiskFile;
-use crate::log::file::read_exactly;
+use crate::disk::read::read_exactly;
 use crate::log::scan::{Location, Window, search};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
 

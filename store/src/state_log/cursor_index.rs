@@ -3,7 +3,7 @@
 //! An orphan also tells a receiver that it has run before, and so has to read new channels from their start. The time of its name's
 //! *first use* is therefore stored before it is dropped.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use netchan_proto::wire::{CursorInfo, CursorKey};
 use netchan_proto::{ChannelName, CursorName, Timestamp};
@@ -68,8 +68,8 @@ impl FirstUse {
 }
 
 impl CursorIndex {
-    pub(super) fn new(channels: HashSet<ChannelName>) -> CursorIndex {
-        let channels = channels.into_iter().map(|name| (name, 0)).collect();
+    pub(super) fn new(channels: impl Iterator<Item = ChannelName>) -> CursorIndex {
+        let channels = channels.map(|name| (name, 0)).collect();
         CursorIndex { channels, limit: table_sizes().node_cursors, ..CursorIndex::default() }
     }
 

@@ -1,12 +1,14 @@
 //! The channels of a store: creates and opens their logs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, Keys, LogId, LogInfo, Offset, Partitions, Settings};
+use netchan_proto::{ChannelName, Keys, LogId, LogInfo, Offset, Partitions, Settings, Timestamp};
 
+use super::catalogue::Identity;
 use super::creation_order::CreationOrder;
 use super::lifetime::{Expiry, Held, Uses};
 use super::{Store, directory};
@@ -37,10 +39,22 @@ pub(super) struct Channel {
     bytes: AtomicU64,
     /// The number of partitions, of which this is one.
     pub(super) partitions: Option<Partitions>,
+    created: Timestamp,
+}
+
+/// Where a channel's meta comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The channel is about to be created.
+    New,
+    Meta,
+    Catalogue,
 }
 
 pub(super) struct Slot {
     pub(super) meta: Meta,
+    /// The meta is a placeholder from the catalogue. Only its identity may be used before [`read_meta`](Self::read_meta).
+    pub(super) is_placeholder: bool,
     /// The log, while it is open.
     pub(super) log: Option<Log>,
     /// Takes its place once it was closed for being idle.
@@ -64,6 +78,13 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    pub(super) fn read_meta(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+        if self.is_placeholder {
+            (self.meta, self.is_placeholder) = (directory::read_meta(disk, &self.meta)?, false);
+        }
+        Ok(())
+    }
+
     pub(super) fn is_unread(&self) -> bool {
         self.log.is_none() && self.closed_info().is_none()
     }
@@ -74,15 +95,17 @@ impl Slot {
 }
 
 impl Channel {
-    pub(super) fn new(meta: Meta, exists: bool, expiry: Option<Expiry>) -> Arc<Channel> {
+    pub(super) fn new(meta: Meta, origin: Origin, expiry: Option<Expiry>) -> Arc<Channel> {
         Arc::new(Channel {
             id: meta.id,
             uses: Mutex::default(),
-            exists: AtomicBool::new(exists),
+            exists: AtomicBool::new(origin != Origin::New),
+            created: meta.created,
             bytes: AtomicU64::new(0),
             partitions: meta::partition_count(&meta.options),
             slot: Mutex::new(Slot {
                 meta,
+                is_placeholder: origin == Origin::Catalogue,
                 log: None,
                 idle: None,
                 listed: None,
@@ -211,7 +234,7 @@ impl Store {
         let partitions = name.partition().and(options.partitions);
         let options = LogOptions { partitions, ..*options };
         let meta = Meta { name: name.clone(), id, created, options, start: Offset::ZERO, content: None };
-        let channel = Channel::new(meta, false, None);
+        let channel = Channel::new(meta, Origin::New, None);
         channels.by_name.insert(name.clone(), Arc::clone(&channel));
         Ok(channel)
     }
@@ -268,6 +291,7 @@ impl Store {
         if options.is_some() && self.0.env.is_read_only {
             return Err(meta::read_only(&directory::path(slot.meta.id)));
         }
+        slot.read_meta(&*self.0.env.disk)?;
         slot.was_used = slot.log.is_some();
         if let Some(log) = &slot.log {
             if log.0.is_poisoned() {
@@ -302,13 +326,16 @@ impl Store {
             // Also if its log cannot be opened for now: the channel's directory is durable.
             tracing::info!(channel = %slot.meta.name, path = dir, "created a channel");
             self.announce(channel, &slot.meta);
+            self.add_to_catalogue(&[Identity::of(&slot.meta)]);
         }
         opened
     }
 
     /// Opens the log from its files. `clock` is as in [`Past`].
     pub(super) fn load(&self, slot: &mut Slot, clock: Option<Reading>) -> Result<Log, StoreError> {
+        slot.read_meta(&*self.0.env.disk)?;
         let (env, meta) = (&self.0.env, &slot.meta);
+        env.journal.restore(meta.id)?;
         let note = self.close_note(meta.id).unwrap_or_default();
         let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
         let past = Past { closed, idle: slot.idle.as_deref(), clock };
@@ -345,6 +372,20 @@ impl Store {
         tracing::info!(channel = %meta.name, options = ?meta.options, "changed the channel's options");
         slot.meta = meta;
         Ok(())
+    }
+
+    pub(super) fn add_to_catalogue(&self, new: &[Identity]) {
+        let Some(catalogue) = &mut *locked(&self.0.catalogue) else { return };
+        let identity = |(name, channel): (&ChannelName, &Arc<Channel>)| Identity {
+            id: channel.id,
+            name: name.clone(),
+            created: channel.created,
+            partitions: channel.partitions.and_then(|count| NonZeroU16::new(count.get())),
+        };
+        let all =
+            || locked(&self.0.channels).by_name.iter().filter(|(_, it)| it.exists()).map(identity).collect();
+        let count = locked(&self.0.channels).by_name.len();
+        catalogue.add(&*self.0.env.disk, new, count, all);
     }
 
     /// Makes a new channel visible, and wakes the tasks that wait for it.

@@ -41,25 +41,19 @@ pub(super) struct CreationOrder {
 
 impl FromIterator<(ChannelName, LogId)> for CreationOrder {
     fn from_iter<T: IntoIterator<Item = (ChannelName, LogId)>>(channels: T) -> CreationOrder {
-        let mut order = CreationOrder::default();
-        for (name, id) in channels {
-            order.push(name, id);
-        }
-        order
+        let channels: BTreeMap<_, _> = (1..).zip(channels).collect();
+        let numbers = channels.iter().map(|(number, (_, id))| (*id, *number)).collect();
+        CreationOrder { last: channels.len() as u64, channels, numbers, ..CreationOrder::default() }
     }
 }
 
 impl CreationOrder {
     /// Adds a channel. Returns the wakers of the waiting tasks, to be woken without the lock.
     pub(super) fn add(&mut self, name: ChannelName, id: LogId) -> impl Iterator<Item = Waker> + use<> {
-        self.push(name, id);
-        std::mem::take(&mut self.waiting).into_values()
-    }
-
-    fn push(&mut self, name: ChannelName, id: LogId) {
         self.last += 1;
         self.channels.insert(self.last, (name, id));
         self.numbers.insert(id, self.last);
+        std::mem::take(&mut self.waiting).into_values()
     }
 
     /// Removes a deleted channel. Returns the wakers of the waiting tasks, to be woken without the lock.

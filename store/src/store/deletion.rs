@@ -3,6 +3,7 @@
 //! A deletion is in the list before the log goes, so that no crash can hide it. The list is read only between deletions, so that it has
 //! every log that a receiver has found missing, and none that is still there.
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -61,7 +62,7 @@ impl Store {
 
     /// Takes back the deletions that a crash has interrupted.
     pub(super) fn undo_deletions(&self) {
-        let logs: HashSet<_> = self.all_channels().iter().map(|it| it.id).collect();
+        let logs = LazyCell::new(|| self.all_channels().iter().map(|it| it.id).collect::<HashSet<_>>());
         self.0.state.undone_deletions(|log| logs.contains(&log)).into_iter().for_each(|it| self.unlist(it));
     }
 

@@ -1,19 +1,18 @@
 //! The files and directories of a data directory, without the contents of logs.
 
+use std::collections::HashMap;
 use std::io;
 
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
+use super::catalogue::Identity;
 use super::identity::Identities;
-use super::parallel;
 use super::shared_sync::SharedSync;
 use crate::disk::{Disk, Open, if_found};
 use crate::log::segment::{identity_of_segment, is_segment};
-use crate::meta::{self, Meta, failed, join};
-use crate::{Commit, LogOptions, StoreError, quarantine};
+use crate::meta::{self, Meta, TRASH, failed, join};
+use crate::{Commit, LogOptions, StoreError, parallel, quarantine};
 
-/// The suffix of a directory that is being removed.
-const TRASH: &str = ".trash";
 /// The suffix of an empty directory which says that the one without it is deleted. overlayfs cannot rename those of an image.
 const DELETED: &str = ".deleted";
 /// The suffix of a directory with the copy of a log under a new id.
@@ -62,20 +61,34 @@ pub(super) fn state_meta(
     Ok(meta)
 }
 
-/// The metas of all channels, in the order of their names. Removes directories whose creation or deletion was interrupted.
-pub(crate) fn channels(disk: &dyn Disk, commit: Commit) -> Result<Vec<Meta>, StoreError> {
+/// The names in the directory `channels`.
+pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<String>, StoreError> {
+    disk.list("channels").map_err(failed("listing", "channels"))
+}
+
+/// The metas of all channels in a [`list`], in the order of their names. Removes directories whose creation or deletion was interrupted.
+/// The meta of a `known` channel is not read, and is only a [placeholder](Identity::placeholder).
+pub(crate) fn channels(
+    disk: &dyn Disk,
+    mut names: Vec<String>,
+    commit: Commit,
+    known: &HashMap<LogId, Identity>,
+) -> Result<Vec<Meta>, StoreError> {
     // A process that created or deleted a channel may have been killed before it synced the directory.
     let is_read_only = disk.is_read_only();
     if !is_read_only {
         sync_entries(disk)?;
     }
-    let mut metas = Vec::new();
-    let names = disk.list("channels").map_err(failed("listing", "channels"))?;
     let deleted: Vec<LogId> =
         names.iter().filter_map(|name| name.strip_suffix(DELETED)?.parse().ok()).collect();
     if !is_read_only {
         deleted.iter().try_for_each(|id| delete_in_place(disk, *id))?;
     }
+    let mut metas = Vec::with_capacity(names.len());
+    names.retain(|name| {
+        let found = name.parse().ok().filter(|id| !deleted.contains(id)).and_then(|id| known.get(&id));
+        found.inspect(|identity| metas.push(identity.placeholder())).is_none()
+    });
     // A meta that is not found this way is read again below, where its error is handled.
     let intact = parallel::map(commit, &names, |name| meta(disk, name.parse().ok()?).ok().flatten());
     for (name, intact) in names.into_iter().zip(intact) {
@@ -100,7 +113,7 @@ pub(crate) fn channels(disk: &dyn Disk, commit: Commit) -> Result<Vec<Meta>, Sto
             None => remove_without_segments(disk, &dir)?,
         }
     }
-    metas.sort_by(|a, b| (&a.name, a.created, a.id).cmp(&(&b.name, b.created, b.id)));
+    metas.sort_unstable_by(|a, b| (&a.name, a.created, a.id).cmp(&(&b.name, b.created, b.id)));
     let mut channels: Vec<Meta> = Vec::with_capacity(metas.len());
     for meta in metas {
         match channels.last_mut() {
@@ -152,6 +165,24 @@ fn remove_without_segments(disk: &dyn Disk, dir: &str) -> Result<(), StoreError>
 pub(super) fn meta(disk: &dyn Disk, id: LogId) -> Result<Option<Meta>, StoreError> {
     let bytes = meta::read_small(disk, &join(&path(id), "meta"))?;
     Ok(bytes.and_then(|bytes| Meta::decode(&bytes)).filter(|meta| meta.id == id))
+}
+
+/// The meta for a placeholder. A damaged one is replaced, as it is at a start without a catalogue.
+pub(super) fn read_meta(disk: &dyn Disk, placeholder: &Meta) -> Result<Meta, StoreError> {
+    let dir = path(placeholder.id);
+    let is_own = |meta: &Meta| meta.id == placeholder.id && meta.name == placeholder.name;
+    let Some(mut meta) = find_meta(disk, &dir)?.filter(is_own) else {
+        let what =
+            "neither it nor the head of a segment belongs to this channel; restore it, or delete the channel";
+        return Err(StoreError::Damaged { path: join(&dir, "meta"), what });
+    };
+    if meta.options.partitions != placeholder.options.partitions {
+        meta.options.partitions = placeholder.options.partitions;
+        if !disk.is_read_only() {
+            meta::replace(disk, &dir, "meta", &meta.encode())?;
+        }
+    }
+    Ok(meta)
 }
 
 /// The meta in a directory. Replaces a damaged one by what the head of a segment says, with default options.
@@ -264,15 +295,14 @@ pub(crate) fn delete(disk: &dyn Disk, id: LogId, entries: &SharedSync) -> Result
     Ok(())
 }
 
-/// The logs that have a copy under a new id.
-pub(crate) fn copies(disk: &dyn Disk) -> Result<Vec<LogId>, StoreError> {
-    let names = disk.list("channels").map_err(failed("listing", "channels"))?;
-    Ok(names.iter().filter_map(|name| name.strip_suffix(COPY)?.parse().ok()).collect())
+/// The logs in a [`list`] that have a copy under a new id.
+pub(crate) fn copies(names: &[String]) -> impl Iterator<Item = LogId> {
+    names.iter().filter_map(|name| name.strip_suffix(COPY)?.parse().ok())
 }
 
 /// Removes the copies of a renewal that was given up. One without its original is all that is left of the log, and stays.
-pub(crate) fn remove_copies(disk: &dyn Disk) -> Result<(), StoreError> {
-    let mut spare = copies(disk)?.into_iter().filter(|id| !is_moved(disk, *id));
+pub(crate) fn remove_copies(disk: &dyn Disk, names: &[String]) -> Result<(), StoreError> {
+    let mut spare = copies(names).filter(|id| !is_moved(disk, *id));
     spare.try_for_each(|id| remove_dir_all(disk, &(path(id) + COPY)))
 }
 

@@ -1,14 +1,16 @@
 //! A channel's expiry as the state log stores it, and the time since its last use (spec/08-disk.md).
 
+use std::collections::HashMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use netchan_proto::settings::Setting;
 use netchan_proto::{LogId, Settings, Timestamp};
 
 use crate::clock::Clock;
 use crate::log::Reading;
 use crate::log::gate::Grace;
-use crate::state_log::notes;
+use crate::state_log::{NOTE, StateLog, notes};
 
 /// Stands for the last use while a channel is read. After a restart, its idle time then begins anew.
 pub(super) const IN_USE: Timestamp = Timestamp(i64::MAX);
@@ -45,6 +47,15 @@ impl Expiry {
     /// It has the prefix of notes, so that every release deletes and renames it with its log.
     pub(super) fn key(log: LogId) -> Vec<u8> {
         [&notes::prefix(log)[..], b"!"].concat()
+    }
+
+    /// The stored ones, by their logs.
+    pub(super) fn all(state: &StateLog) -> HashMap<LogId, Expiry> {
+        let decode = |(key, value): (&Bytes, &Bytes)| {
+            let log = LogId(*key[NOTE.len()..].first_chunk()?);
+            (*key == Expiry::key(log)).then(|| Expiry::decode(value).map(|expiry| (log, expiry)))?
+        };
+        state.read(|values| values.scan_after(NOTE, None).filter_map(decode).collect())
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

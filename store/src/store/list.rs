@@ -8,9 +8,9 @@ use netchan_proto::wire::Counter;
 use netchan_proto::{ChannelName, LogId, LogInfo};
 
 use super::channel::{Channel, Slot};
-use super::{Store, directory, parallel};
-use crate::StoreError;
+use super::{Store, directory};
 use crate::sync::locked;
+use crate::{StoreError, parallel};
 
 impl Store {
     /// Whether the channel exists. Never blocks.
@@ -85,7 +85,9 @@ impl Store {
     /// Describes a log from its files, if it was closed cleanly and nothing is known of it yet.
     fn read_info(&self, slot: &mut Slot) {
         if slot.is_unread()
+            && !self.0.env.journal.has(slot.meta.id)
             && let Some(closed) = self.close_note(slot.meta.id)
+            && slot.read_meta(&*self.0.env.disk).is_ok()
         {
             let dir = directory::path(slot.meta.id);
             match crate::log::info_without_opening(&*self.0.env.disk, &dir, &slot.meta, closed) {

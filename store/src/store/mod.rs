@@ -4,6 +4,8 @@
 //! LOCK                   locked while a store has the directory
 //! node                   the node's identity
 //! reserve                disk space that is given up when the volume is full
+//! catalogue              a cache of the names of many channels
+//! journal.0, journal.1   the commit journal, while many channels share their syncs
 //! replica/               the link to a bucket, if there is one
 //! state/                 the state log: meta file and segments
 //! channels/<log id>/     a channel: meta file, which alone has the channel's name, segments, and changes of the clock
@@ -11,6 +13,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `catalogue` | the names of all channels in one file, for a quick start |
 //! | `directory`, `identity`, `shared_sync` | the files and directories, the identities in them, and their syncs |
 //! | `creation_order` | channels in the order of their creation |
 //! | `channel`, `partitions`, `deletion` | creates, opens and deletes channels |
@@ -19,7 +22,6 @@
 //! | `keys` | which channels have an index of their keys |
 //! | `ends`, `changes` | reports the channels whose ends have moved |
 //! | `list`, `watch` | lists channels; waits for new ones |
-//! | `parallel` | reads the files of many channels at a time |
 //! | `settings` | a channel's settings, read beside a store |
 //! | `ahead` | channels whose times are ahead of the clock, read beside a store |
 
@@ -34,6 +36,7 @@ use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 use crate::counters::Counters;
 use crate::cursors::patterns::Graces;
 use crate::disk::{Disk, DiskLock};
+use crate::journal::{self, Journal, Overlay};
 use crate::link::{Link, LinkedDisk, Tracker};
 use crate::log::cache::LogCache;
 use crate::log::committer::Committer;
@@ -46,6 +49,7 @@ use crate::sync::{Mutex, locked};
 use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, reserve};
 
 pub(crate) mod ahead;
+mod catalogue;
 mod changes;
 mod channel;
 mod creation_order;
@@ -57,15 +61,15 @@ pub(crate) mod identity;
 mod keys;
 mod lifetime;
 mod list;
-mod parallel;
 mod partitions;
 pub(crate) mod settings;
 pub(crate) mod shared_sync;
 mod upkeep;
 mod watch;
 
+use catalogue::{Catalogue, Identity};
 use changes::ChangeOrder;
-use channel::{Channel, Channels};
+use channel::{Channel, Channels, Origin};
 pub use creation_order::{CreatedChannels, CreationTicket};
 pub use ends::EndWatcher;
 pub use expiry::ChannelUse;
@@ -101,6 +105,8 @@ struct Inner {
     state: StateLog,
     cursors: Cursors,
     channels: Mutex<Channels>,
+    /// `None` if the store keeps none. The lock of `channels` is taken after it.
+    catalogue: Mutex<Option<Catalogue>>,
     changes: Arc<ChangeOrder>,
     /// Syncs the directory `channels`.
     entries: SharedSync,
@@ -152,7 +158,9 @@ impl Store {
         options: StoreOptions,
         renews: bool,
     ) -> Result<Store, StoreError> {
-        let disk = match Link::load(&*disk)? {
+        let link = Link::load(&*disk)?;
+        let has_bucket = link.is_some() || tracker.is_some();
+        let disk = match link {
             Some(link) if tracker.is_none() && link.needs_bucket() => {
                 return Err(StoreError::NeedsBucket { url: link.url });
             }
@@ -161,6 +169,11 @@ impl Store {
         };
         let mut identities = Identities::new(options.seed);
         let is_read_only = disk.is_read_only();
+        let disk = if is_read_only {
+            Arc::new(Overlay::new(Arc::clone(&disk), journal::read(&*disk)?))
+        } else {
+            disk
+        };
         if !is_read_only {
             for dir in ["channels", STATE_DIR] {
                 disk.create_dir(dir).map_err(failed("creating", dir))?;
@@ -169,17 +182,28 @@ impl Store {
         }
         let cache = LogCache::new(options.max_open_files, options.tail_budget);
         let disk: Arc<dyn Disk> = Arc::new(FewFiles::new(disk, Arc::clone(&cache)));
-        let committer = Committer::new(Arc::clone(&options.clock), Arc::clone(&cache), options.idle_after);
+        let (clock, round_limit) = (Arc::clone(&options.clock), journal::round_limit(&options));
+        let committer = Committer::new(clock, Arc::clone(&cache), options.idle_after, round_limit);
+        let names = directory::list(&*disk)?;
         let node = match directory::node(&*disk, &mut identities) {
             Err(StoreError::Renewing) if renews => NodeId::NONE,
-            Ok(node) if !is_read_only => directory::remove_copies(&*disk).map(|()| node)?,
+            Ok(node) if !is_read_only => directory::remove_copies(&*disk, &names).map(|()| node)?,
             node => node?,
         };
+        let counters = Arc::<Counters>::default();
+        let journal = Journal::open(Arc::clone(&disk), &options, Arc::clone(&counters))?;
+        if has_bucket || renews {
+            // Uploads and copies read segments, and expect them to be synced.
+            journal.close()?;
+        }
         let now = options.clock.now();
         let opened = Reading::after(now, &*options.clock);
         let state_meta = directory::state_meta(&*disk, &mut identities, now)?;
-        let mut metas = directory::channels(&*disk, options.commit)?;
+        // A bucket changes the files of channels by itself, and its start looks at all of them anyway.
+        let (catalogue, known) = if has_bucket { Default::default() } else { Catalogue::read(&*disk) };
+        let mut metas = directory::channels(&*disk, names, options.commit, &known)?;
         partitions::restore_counts(&*disk, &mut metas)?;
+        let mut uncatalogued = Vec::new();
         if let Commit::Threads(threads) = options.commit {
             let started = committer.start(threads.get()).inspect_err(|_| committer.stop());
             started.map_err(failed("starting a thread for", "the data directory"))?;
@@ -188,7 +212,8 @@ impl Store {
             disk,
             options,
             committer,
-            counters: Counters::default(),
+            counters,
+            journal,
             cache,
             pins: RetentionPins::new(),
             key_memory: Arc::default(),
@@ -197,7 +222,7 @@ impl Store {
             is_read_only,
             tracker,
         });
-        let names = metas.iter().map(|meta| meta.name.clone()).collect();
+        let names = metas.iter().map(|meta| meta.name.clone());
         let state =
             StateLog::open(&env, STATE_DIR, &state_meta, names).inspect_err(|_| env.committer.stop())?;
         if !is_read_only {
@@ -205,11 +230,14 @@ impl Store {
         }
         tracing::info!(disk = ?env.disk, %node, channels = metas.len(), "opened the data directory");
         let created = metas.iter().map(|meta| (meta.name.clone(), meta.id)).collect();
+        let mut expiries = Expiry::all(&state);
         let by_name = metas
             .into_iter()
             .map(|meta| {
-                let expiry = state.get(&Expiry::key(meta.id)).and_then(|value| Expiry::decode(&value));
-                (meta.name.clone(), Channel::new(meta, true, expiry))
+                let expiry = expiries.remove(&meta.id);
+                let origin = if known.contains_key(&meta.id) { Origin::Catalogue } else { Origin::Meta };
+                uncatalogued.extend((origin == Origin::Meta).then(|| Identity::of(&meta)));
+                (meta.name.clone(), Channel::new(meta, origin, expiry))
             })
             .collect();
         let store = Store(Arc::new(Inner {
@@ -219,6 +247,7 @@ impl Store {
             cursors: Cursors::new(&state),
             state,
             channels: Mutex::new(Channels { by_name, created, ..Channels::default() }),
+            catalogue: Mutex::new((!has_bucket && !is_read_only && !renews).then_some(catalogue)),
             changes: Arc::default(),
             entries: SharedSync::default(),
             deleting: RwLock::default(),
@@ -229,10 +258,17 @@ impl Store {
             closing: Mutex::default(),
         }));
         if !is_read_only && !renews {
+            store.add_to_catalogue(&uncatalogued);
             store.undo_deletions();
             store.start_upkeep();
         }
         Ok(store)
+    }
+
+    /// From now on, has each channel sync its own file. Otherwise many channels with small commits share one sync of a journal, which
+    /// is several times as fast, and which makes [`close`](Self::close) take longer.
+    pub fn disable_journal(&self) {
+        self.0.env.journal.disable();
     }
 
     /// Returns true if its disk can only be read.
@@ -322,6 +358,9 @@ impl Store {
             tracing::warn!(%error, "cannot note where the logs end");
         }
         self.0.state.close();
+        if let Err(error) = self.0.env.journal.close() {
+            tracing::error!(%error, "cannot empty the commit journal: the next start does, and earlier releases refuse the directory until then");
+        }
         tracing::info!(disk = ?self.0.env.disk, "closed the data directory");
         let lock: Option<Box<dyn DiskLock>> = locked(&self.0.env.lock).take();
         drop(lock);

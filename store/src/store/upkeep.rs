@@ -13,6 +13,7 @@ use super::lifetime::IN_USE;
 use super::{Store, close_note_key};
 use crate::StoreError;
 use crate::log::{Log, Reading};
+use crate::meta::Meta;
 use crate::sync::locked;
 
 /// An idle log that cannot be closed is looked at again after this many idle times.
@@ -26,6 +27,11 @@ impl Store {
                 Store(store).on_deadline(name, now);
             }
         });
+        let (env, weak) = (&self.0.env, Arc::downgrade(&self.0.env));
+        env.committer.on_checkpoint(move |now| weak.upgrade()?.journal.maintain(now));
+        if env.journal.may_exist() {
+            env.committer.checkpoint_in(self.0.opened.time(), Some(Duration::ZERO));
+        }
     }
 
     /// From now on, lets channels expire, and applies the maximum age also to those that nobody has opened. A program that only looks into
@@ -34,27 +40,23 @@ impl Store {
         if self.0.env.is_read_only || self.0.applies_time_limits.swap(true, Ordering::Relaxed) {
             return;
         }
-        let now = self.0.env.options.clock.now();
+        let env = &self.0.env;
+        let now = env.options.clock.now();
         for channel in self.all_channels() {
             let slot = locked(&channel.slot);
             if let Some(left) = self.first_deadline(&channel, &slot, now) {
-                self.0.env.committer.set_deadline(
-                    &slot.meta.name,
-                    now,
-                    left.max(self.0.env.options.idle_after),
-                );
+                env.committer.set_deadline(&slot.meta.name, now, left.max(env.options.idle_after));
             }
         }
     }
 
     fn first_deadline(&self, channel: &Channel, slot: &Slot, now: Timestamp) -> Option<Duration> {
-        if slot.log.is_some() || slot.expiry.as_ref().is_some_and(|expiry| expiry.used == IN_USE) {
+        let is_in_use =
+            slot.log.is_some() || slot.expiry.as_ref().is_some_and(|expiry| expiry.used == IN_USE);
+        if is_in_use || slot.is_placeholder {
             return Some(Duration::ZERO);
         }
-        // Nothing is due before the first segment has half the maximum age. A time in the future says nothing.
-        let age = if slot.meta.created > now { Duration::MAX } else { now.since(slot.meta.created) };
-        let trim_in = slot.meta.options.retention.max_age.map(|max_age| (max_age / 2).saturating_sub(age));
-        trim_in.into_iter().chain(self.time_to_expiry(channel, slot)).min()
+        first_trim_in(&slot.meta, now).into_iter().chain(self.time_to_expiry(channel, slot)).min()
     }
 
     /// Opens a log that nobody has asked for.
@@ -117,6 +119,12 @@ impl Store {
                 return Some(idle_after);
             }
             Some(_) => {}
+            None if slot.is_placeholder => {
+                let read = slot.read_meta(&*self.0.env.disk).inspect_err(|error| {
+                    tracing::warn!(channel = %slot.meta.name, %error, "cannot read a channel's settings");
+                });
+                return read.map_or(retry, |()| first_trim_in(&slot.meta, now));
+            }
             None if slot.meta.options.retention.max_age.is_none() => return None,
             None => {
                 if let Err(error) = self.load_for_upkeep(slot) {
@@ -145,6 +153,13 @@ impl Store {
                 || self.0.state.put_hint(&close_note_key(log.id()), &note.encode()).is_ok()
         })
     }
+}
+
+/// Nothing is due before the first segment has half the maximum age.
+fn first_trim_in(meta: &Meta, now: Timestamp) -> Option<Duration> {
+    // A time in the future says nothing.
+    let age = if meta.created > now { Duration::MAX } else { now.since(meta.created) };
+    meta.options.retention.max_age.map(|max_age| (max_age / 2).saturating_sub(age))
 }
 
 fn is_shared(log: &Log) -> bool {

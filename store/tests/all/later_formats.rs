@@ -24,7 +24,7 @@ fn opening_verifying_and_repairing_leave_such_a_file_alone() {
         (segment(&log, 0), "NCSEG002", 4092),
         (segment(&log, 1), "NCSEG010", 4092),
         ("state/meta".into(), "NCMETA99", 200),
-        ("node".into(), "NCNODE02", 24),
+        ("node".into(), "NCNODE03", 24),
         ("replica/link".into(), "NCLINK02", 60),
     ] {
         let (disk, mut bytes) = (before.fork(1), format!("{format:len$}").into_bytes());

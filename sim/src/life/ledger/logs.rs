@@ -105,6 +105,9 @@ impl Ledger {
     pub(in crate::life) fn changed(&mut self, machine: Machine, store: Option<&Store>, changes: Changes) {
         let copy = store.is_none().then(|| opened_copy(machine));
         let Some(store) = store.or(copy.as_ref()) else { return };
+        if changes.entries.iter().any(|path| path == "journal.0") {
+            self.report.count("journals");
+        }
         // An expiry is changed by a mere write to the state log.
         let must_look = !changes.entries.is_empty()
             || copy.is_some()
@@ -126,6 +129,9 @@ impl Ledger {
     pub(in crate::life) fn rebooted(&mut self, machine: Machine, copied: Option<Instant>) {
         let (store, cause) =
             (opened_copy(machine), if copied.is_some() { Removal::Restore } else { Removal::PowerCut });
+        if machine.disk().contents("journal.0").is_some() {
+            self.report.count("reboots with a journal");
+        }
         let listed = self.list(&store);
         if let Some(copied) = copied {
             self.go_back(machine, copied);
@@ -183,6 +189,15 @@ impl Ledger {
         let Some(index) = self.logs.iter().rposition(|log| path.starts_with(&log.directory)) else { return };
         let (log, mut size) = (&mut self.logs[index], bytes.len() as u64);
         let Ok(batch) = Batch::verify(bytes, &log.id.0) else { return };
+        // Recovery writes batches again that may not have been synced, and so does a checkpoint of the journal.
+        let is_known = |record: Record| {
+            log.places
+                .get(record.offset.0 as usize)
+                .is_some_and(|place| self.places[*place].time == record.timestamp)
+        };
+        if batch.records().flatten().all(is_known) {
+            return;
+        }
         let mut begins_segment = std::mem::replace(&mut log.segment, Arc::clone(&path)) != path;
         if begins_segment {
             size += HEAD;
@@ -209,10 +224,6 @@ impl Ledger {
 
     fn add_place(&mut self, log: usize, record: Record, epoch: Epoch, bytes: u64, begins_segment: bool) {
         let (id, offset, time) = (self.identify(&record), record.offset.0, record.timestamp);
-        // Recovery writes batches again that may not have been synced.
-        if self.logs[log].places.get(offset as usize).is_some_and(|place| self.places[*place].time == time) {
-            return;
-        }
         self.roll_back(log, offset, Removal::Kill);
         assert_eq!(self.logs[log].end(), offset, "a write to {} was missed", self.logs[log].name);
         note(&format!("#{id} is written to {} at {offset}", self.logs[log].name));

@@ -85,6 +85,8 @@ fn records_arrive_once_and_programs_recover() {
         "guests",
         "restarts",
         "kills",
+        "journals",
+        "reboots with a journal",
         "full disks",
         "slow links",
         "silences",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::DiskFile;
-use crate::log::file::read_exactly;
+use crate::disk::read::read_exactly;
 
 /// The most bytes that are read at once without blocking. More would hold up the other tasks of the thread.
 const MAX_AT_ONCE: usize = 256 << 10;

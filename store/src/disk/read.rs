@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::disk::DiskFile;
+use super::DiskFile;
 
 /// Reads `len` bytes at `at`, fewer only where the file ends.
 pub(crate) fn read_exactly(file: &dyn DiskFile, at: u64, len: usize) -> io::Result<Vec<u8>> {
@@ -12,7 +12,7 @@ pub(crate) fn read_exactly(file: &dyn DiskFile, at: u64, len: usize) -> io::Resu
 }
 
 /// As [`read_exactly`], into an existing buffer.
-pub(super) fn read_into(file: &dyn DiskFile, at: u64, len: usize, bytes: &mut Vec<u8>) -> io::Result<()> {
+pub(crate) fn read_into(file: &dyn DiskFile, at: u64, len: usize, bytes: &mut Vec<u8>) -> io::Result<()> {
     bytes.clear();
     bytes.reserve_exact(len);
     while bytes.len() < len {

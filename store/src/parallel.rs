@@ -1,4 +1,4 @@
-//! Reads the small files of many channels with several threads. After a reboot, each of those reads waits for the disk.
+//! Reads or syncs the files of many channels with several threads, since each of those calls may wait for the disk.
 
 use std::panic::resume_unwind;
 use std::thread::{Builder, scope};
@@ -11,7 +11,7 @@ const MIN_SHARE: usize = 64;
 const MAX_THREADS: usize = 8;
 
 /// Maps the items in order. A store without threads of its own starts none for this either.
-pub(super) fn map<T: Sync, U: Send>(commit: Commit, items: &[T], read: impl Fn(&T) -> U + Sync) -> Vec<U> {
+pub(crate) fn map<T: Sync, U: Send>(commit: Commit, items: &[T], read: impl Fn(&T) -> U + Sync) -> Vec<U> {
     let read_all = |share: &[T]| share.iter().map(&read).collect::<Vec<U>>();
     if commit == Commit::Manual || items.len() <= MIN_SHARE {
         return read_all(items);

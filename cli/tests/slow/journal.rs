@@ -1,0 +1,135 @@
+//! Many channels share one sync, and their node is killed under load.
+//!
+//! By default it is killed 4 times. NETCHAN_KILLS=200 makes a long run. NETCHAN_C293AB1 is the absolute path of that release's program.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use netchan::{Node, Sender};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+use crate::cursors::serve;
+use crate::program::{Random, TestDir, wait_until};
+
+const CHANNELS: usize = 40;
+
+/// A sender for each channel. It sends the numbers from 0 on, and waits for each.
+struct Load {
+    runtime: Runtime,
+    _node: Node,
+    senders: Vec<JoinHandle<u64>>,
+    acknowledged: Arc<[AtomicU64; CHANNELS]>,
+    is_over: Arc<AtomicBool>,
+}
+
+impl Load {
+    fn start(address: &str) -> Load {
+        let runtime = Runtime::new().unwrap();
+        let node = runtime.block_on(Node::builder().start()).unwrap();
+        let (acknowledged, is_over) =
+            (Arc::new([const { AtomicU64::new(0) }; CHANNELS]), Arc::<AtomicBool>::default());
+        let send = |channel: usize| {
+            let (acknowledged, is_over) = (Arc::clone(&acknowledged), Arc::clone(&is_over));
+            let sender: Sender =
+                runtime.block_on(node.sender(format!("{address}/c/{channel}")).open()).unwrap();
+            runtime.spawn(async move {
+                while !is_over.load(Relaxed) {
+                    sender
+                        .send(acknowledged[channel].load(Relaxed).to_string())
+                        .await
+                        .unwrap()
+                        .durable()
+                        .await
+                        .unwrap();
+                    acknowledged[channel].fetch_add(1, Relaxed);
+                }
+                acknowledged[channel].load(Relaxed)
+            })
+        };
+        Load { senders: (0..CHANNELS).map(send).collect(), runtime, _node: node, acknowledged, is_over }
+    }
+
+    /// Waits until each channel has got further, and the journal is in use.
+    fn wait_for_rounds(&self, dir: &TestDir) {
+        let counts = || self.acknowledged.iter().map(|count| count.load(Relaxed));
+        let before: Vec<_> = counts().collect();
+        wait_until("rounds", || {
+            let has_rounds =
+                std::fs::metadata(dir.path("data/journal.0")).is_ok_and(|file| file.len() > 8192);
+            (has_rounds && counts().zip(&before).all(|(now, before)| now > before + 1)).then_some(())
+        });
+    }
+
+    fn stop(self) -> Vec<u64> {
+        self.is_over.store(true, Relaxed);
+        self.senders.into_iter().map(|sender| self.runtime.block_on(sender).unwrap()).collect()
+    }
+}
+
+/// The number of records of each channel in the output of `recv`, which must be the numbers from 0 on.
+fn counts(lines: &[String]) -> Vec<u64> {
+    let mut counts = vec![0; CHANNELS];
+    for line in lines {
+        let (channel, number) = line.strip_prefix("c/").unwrap().split_once(':').unwrap();
+        let count = &mut counts[channel.parse::<usize>().unwrap()];
+        assert_eq!(number, count.to_string(), "in c/{channel}");
+        *count += 1;
+    }
+    counts
+}
+
+const RECEIVE: &str = "recv c/* --from earliest --no-follow --format %c:%s";
+
+// NC-JRN-001
+#[test]
+fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
+    let kills: u32 = std::env::var("NETCHAN_KILLS").map_or(4, |kills| kills.parse().unwrap());
+    let (dir, mut random) = (TestDir::new(), Random(1));
+    let (mut node, address) = serve(&dir, "127.0.0.1:0");
+    let load = Load::start(&address);
+    for kill in 0..kills {
+        load.wait_for_rounds(&dir);
+        std::thread::sleep(Duration::from_micros(random.below(30_000)));
+        node.kill();
+        if kill % 10 == 0 {
+            dir.run("verify").success();
+        }
+        if random.below(3) == 0 {
+            // Perhaps in the checkpoint that follows a start.
+            let starting = dir.spawn("serve --listen none");
+            std::thread::sleep(Duration::from_micros(random.below(60_000)));
+            starting.kill();
+        }
+        node = serve(&dir, &address).0;
+    }
+    let acknowledged = load.stop();
+    assert_eq!(counts(&dir.run(RECEIVE).success().lines()), acknowledged);
+    println!("{kills} kills, {} records", acknowledged.iter().sum::<u64>());
+}
+
+// NC-JRN-002, NC-JRN-020
+#[test]
+fn c293ab1_refuses_a_directory_with_a_journal_and_reads_it_after_a_clean_stop() {
+    let Ok(program) = std::env::var("NETCHAN_C293AB1") else {
+        return netchan_suite::skip("the program of the release c293ab1 in NETCHAN_C293AB1");
+    };
+    let dir = TestDir::new();
+    let old = |words: &str| dir.spawn_command(dir.shell(&format!("set -f; '{program}' {words}"))).wait();
+    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let load = Load::start(&address);
+    load.wait_for_rounds(&dir);
+    let acknowledged = load.stop();
+    node.kill();
+    for words in [RECEIVE, "verify", "repair"] {
+        let refused = old(words);
+        assert!(
+            !refused.status.success() && refused.stderr.contains("NCNODE02"),
+            "{words}: {}",
+            refused.stderr
+        );
+    }
+    dir.run("ls").success();
+    assert_eq!(counts(&old(RECEIVE).success().lines()), acknowledged);
+}

@@ -1,0 +1,139 @@
+//! The journal's two files, and the mark in `node` that keeps earlier releases out while they exist.
+
+use std::io::{self, IoSlice};
+
+use super::entries::Entries;
+use super::format::{self, ROUNDS_AT};
+use crate::disk::read::read_exactly;
+use crate::disk::{Disk, DiskFile, Open, if_found};
+use crate::meta::{self, failed};
+use crate::table_sizes::{MAX_SHARED_COMMIT, table_sizes};
+use crate::{StoreError, quarantine};
+
+const PATHS: [&str; 2] = ["journal.0", "journal.1"];
+/// More than a file can have. The rest of a longer one is not read.
+const MAX_READ: u64 = 64 << 20;
+/// A file grows by so many zeros at a time. Most syncs then change neither its length nor its blocks, and take one write less.
+static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+
+fn growth() -> usize {
+    ZEROS.len().min(table_sizes().journal / 4)
+}
+
+/// The length that no file exceeds. The last two rounds begin before the file is full, and entries take less than twice their batches.
+pub(super) fn max_len() -> u64 {
+    let sizes = table_sizes();
+    (ROUNDS_AT + sizes.journal + 4 * sizes.round_logs * MAX_SHARED_COMMIT + growth()) as u64
+}
+
+/// It is open only during a round. That costs little beside the sync, and leaves the logs all descriptors that the process has.
+pub(super) struct JournalFile {
+    path: &'static str,
+    salt: u64,
+    /// The end of its rounds, and that of the file.
+    pos: usize,
+    len: usize,
+}
+
+impl JournalFile {
+    pub(super) fn path(&self) -> &'static str {
+        self.path
+    }
+
+    pub(super) fn salt(&self) -> u64 {
+        self.salt
+    }
+
+    pub(super) fn has_rounds(&self) -> bool {
+        self.pos > ROUNDS_AT
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.pos >= ROUNDS_AT + table_sizes().journal
+    }
+
+    /// Durably drops all rounds. Their bytes stay, and no longer match the salt.
+    pub(super) fn reset(&mut self, disk: &dyn Disk, how: Open, salt: u64) -> Result<(), StoreError> {
+        let file = disk.open(self.path, how).map_err(failed("opening", self.path))?;
+        (self.salt, self.pos) = (salt, ROUNDS_AT);
+        let heads = format::encode_heads(salt);
+        file.write_all_at(&[IoSlice::new(&heads)], 0).map_err(failed("writing", self.path))?;
+        file.sync().map_err(failed("syncing", self.path))
+    }
+
+    /// Writes a round, which the caller syncs. After an error of either, the file must take no other.
+    pub(super) fn append(&mut self, open: &dyn DiskFile, round: &[u8]) -> io::Result<()> {
+        let (at, end) = (self.pos, self.pos + round.len());
+        let zeros = &ZEROS[..if end > self.len { growth() } else { 0 }];
+        (self.pos, self.len) = (end, self.len.max(end + zeros.len()));
+        open.write_all_at(&[IoSlice::new(round), IoSlice::new(zeros)], at as u64)
+    }
+}
+
+/// Marks the directory, and then creates both files, all durably.
+pub(super) fn create(disk: &dyn Disk, salts: &mut fastrand::Rng) -> Result<[JournalFile; 2], StoreError> {
+    meta::mark_node(disk, true)?;
+    let mut create = |path| {
+        let mut file = JournalFile { path, salt: 0, pos: ROUNDS_AT, len: ROUNDS_AT };
+        file.reset(disk, Open::CreateNew, salts.u64(1..)).map(|()| file)
+    };
+    let files = [create(PATHS[0])?, create(PATHS[1])?];
+    sync_entries(disk).map(|()| files)
+}
+
+/// Removes both files, and then the mark.
+pub(super) fn remove(disk: &dyn Disk) -> Result<(), StoreError> {
+    for path in PATHS {
+        if_found(disk.remove_file(path)).map_err(failed("removing", path))?;
+    }
+    sync_entries(disk)?;
+    meta::mark_node(disk, false)
+}
+
+fn sync_entries(disk: &dyn Disk) -> Result<(), StoreError> {
+    disk.sync_dir("").map_err(failed("syncing", "the data directory"))
+}
+
+/// The contents of the files that a data directory has.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    pub(super) entries: Entries,
+    has_files: bool,
+    /// The files that have lost durable rounds, each with its first damaged byte.
+    pub(crate) damage: Vec<(&'static str, u64)>,
+}
+
+/// Reads both files. Takes no lock and changes nothing.
+pub(crate) fn read(disk: &dyn Disk) -> Result<Found, StoreError> {
+    let mut found = Found::default();
+    for path in PATHS {
+        let read = disk.open(path, Open::Read).and_then(|file| {
+            read_exactly(&*file, 0, usize::try_from(file.size()?.min(MAX_READ)).unwrap_or(usize::MAX))
+        });
+        let Some(bytes) = if_found(read).map_err(failed("reading", path))? else { continue };
+        let contents = format::decode(path, &bytes.into())?;
+        found.entries.extend(contents.entries);
+        found.damage.extend(contents.damaged_at.map(|at| (path, at)));
+        found.has_files = true;
+    }
+    found.entries.sort();
+    Ok(found)
+}
+
+/// Reads what an earlier process has left, and keeps a copy of a damaged file. Also returns whether anything is to be removed.
+pub(super) fn take_over(disk: &dyn Disk) -> Result<(Entries, bool), StoreError> {
+    let found = read(disk)?;
+    for (path, byte) in found.damage {
+        let copy = quarantine::copy_file(disk, path).unwrap_or_else(|error| format!("none: {error}"));
+        tracing::error!(
+            path,
+            byte,
+            copy,
+            "the commit journal is damaged: after a power cut, the newest records of some channels may be lost"
+        );
+    }
+    if found.has_files {
+        meta::mark_node(disk, true)?; // somebody may have removed `node`
+    }
+    Ok((found.entries, found.has_files || meta::is_node_marked(disk)?))
+}

@@ -1,0 +1,143 @@
+//! A disk that reads segments together with their entries in the journal. It is for programs that must not change anything.
+
+use std::io::{self, IoSlice};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use netchan_proto::bucket::{FileKind, FileName};
+
+use super::entries::{Entries, Entry, compare};
+use super::files::Found;
+use crate::disk::{Disk, DiskFile, DiskLock, Open, Space};
+
+#[derive(derive_more::Debug)]
+#[debug("{:?}", &**disk)]
+pub(crate) struct Overlay<D: Deref<Target: Disk>> {
+    disk: D,
+    entries: Entries,
+}
+
+impl<D: Deref<Target: Disk>> Overlay<D> {
+    pub(crate) fn new(disk: D, journal: Found) -> Overlay<D> {
+        Overlay { disk, entries: journal.entries }
+    }
+
+    fn entries_of(&self, path: &str) -> Option<(FileName, &[Entry])> {
+        let name = FileName::parse(path)?;
+        let mut segments = self.entries.of(name.log).chunk_by(|a, b| a.segment == b.segment);
+        Some((name, segments.find(|entries| FileKind::Segment(entries[0].segment) == name.kind)?))
+    }
+}
+
+impl<D: Deref<Target: Disk> + Send + Sync> Disk for Overlay<D> {
+    fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.disk.open(path, how)?;
+        let Some((name, entries)) = self.entries_of(path) else { return Ok(file) };
+        let entries = compare(&*file, name.log, entries).valid.to_vec();
+        Ok(Arc::new(Patched { file, entries }))
+    }
+
+    fn size(&self, path: &str) -> io::Result<u64> {
+        if self.entries_of(path).is_some() {
+            self.open(path, Open::Read)?.size()
+        } else {
+            self.disk.size(path)
+        }
+    }
+
+    fn create_dir(&self, path: &str) -> io::Result<()> {
+        self.disk.create_dir(path)
+    }
+
+    fn list(&self, path: &str) -> io::Result<Vec<String>> {
+        self.disk.list(path)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove_file(&self, path: &str) -> io::Result<()> {
+        self.disk.remove_file(path)
+    }
+
+    fn remove_dir(&self, path: &str) -> io::Result<()> {
+        self.disk.remove_dir(path)
+    }
+
+    fn sync_dir(&self, path: &str) -> io::Result<()> {
+        self.disk.sync_dir(path)
+    }
+
+    fn space(&self) -> io::Result<Space> {
+        self.disk.space()
+    }
+
+    fn inodes(&self) -> Option<(u64, u64)> {
+        self.disk.inodes()
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.disk.is_read_only()
+    }
+
+    fn check_owner(&self) -> io::Result<()> {
+        self.disk.check_owner()
+    }
+
+    fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
+        self.disk.try_lock(path)
+    }
+}
+
+/// A segment with its entries.
+#[derive(Debug)]
+struct Patched {
+    file: Arc<dyn DiskFile>,
+    entries: Vec<Entry>,
+}
+
+impl Patched {
+    fn end(&self) -> u64 {
+        self.entries.last().map_or(0, Entry::end)
+    }
+}
+
+impl DiskFile for Patched {
+    fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
+        let (start, spare) = (into.len(), into.capacity() - into.len());
+        let mut len = self.file.read_at(into, at)?;
+        if len == 0 {
+            len = usize::try_from(self.end().saturating_sub(at)).map_or(spare, |missing| missing.min(spare));
+            into.resize(start + len, 0);
+        }
+        let later = &self.entries[self.entries.partition_point(|entry| entry.end() <= at)..];
+        for entry in later.iter().take_while(|entry| entry.pos < at + len as u64) {
+            let skip = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+            let target = into[start..].iter_mut().skip(skip(entry.pos.saturating_sub(at)));
+            let source = entry.batch.iter().skip(skip(at.saturating_sub(entry.pos)));
+            target.zip(source).for_each(|(target, source)| *target = *source);
+        }
+        Ok(len)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.file.size()?.max(self.end()))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn write_all_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+}
