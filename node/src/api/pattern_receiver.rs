@@ -366,7 +366,7 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
 
     /// Moves the [cursors](PatternBuilder::cursor) of all channels past the last record that was returned: all
     /// records so far are processed. The same as [`commit_all`](Self::commit_all) with the current
-    /// [`positions`](Self::positions), but its cost depends only on the channels that have had records.
+    /// [`positions`](Self::positions). Both cost as much as has changed.
     ///
     /// # Errors
     /// Like [`commit_all`](Self::commit_all).

@@ -123,7 +123,7 @@ impl Exporter {
             Sink::ChannelFiles(files) => Saved { files: files.ends(), is_closed, ..last },
             Sink::RecordFiles(_) | Sink::None => last,
         };
-        save(&self.file, &mut self.saved, saved, true, &self.events)
+        save(&mut self.file, &mut self.saved, saved, true, &self.events)
     }
 
     /// Nothing was written yet behind the saved position.
@@ -196,7 +196,7 @@ impl Exporter {
                         length: stream.file().length(),
                         ..Saved::default()
                     };
-                    save(&self.file, &mut self.saved, saved, true, &self.events)?;
+                    save(&mut self.file, &mut self.saved, saved, true, &self.events)?;
                 }
                 stream.push(channel, after, record);
             }
@@ -245,7 +245,7 @@ impl Exporter {
                     }
                     let saved = Saved { positions, files: files.ends(), ..Saved::default() };
                     files.sync()?;
-                    save(&self.file, &mut self.saved, saved, true, &self.events)?;
+                    save(&mut self.file, &mut self.saved, saved, true, &self.events)?;
                     self.unsaved = None;
                 }
                 self.is_ahead = true;
@@ -289,7 +289,7 @@ impl Exporter {
             Sink::RecordFiles(_) | Sink::None => Saved { positions, ..Saved::default() },
         };
         if !self.has_files {
-            return save(&self.file, &mut self.saved, saved, false, &self.events);
+            return save(&mut self.file, &mut self.saved, saved, false, &self.events);
         }
         self.is_ahead = false;
         self.unsaved = (self.saved.as_ref() != Some(&saved)).then_some(saved);
@@ -308,7 +308,7 @@ impl Exporter {
     pub fn save_now(&mut self) -> Result<()> {
         if let Some(saved) = self.unsaved.take() {
             self.sync()?;
-            save(&self.file, &mut self.saved, saved, true, &self.events)?;
+            save(&mut self.file, &mut self.saved, saved, true, &self.events)?;
             self.save_due = Instant::now() + SAVE_INTERVAL;
         }
         Ok(())
@@ -326,7 +326,8 @@ impl Exporter {
         {
             self.unsaved = Some(Saved { is_closed: true, ..last });
         }
-        self.save_now()
+        self.save_now()?;
+        self.file.as_mut().zip(self.saved.as_ref()).map_or(Ok(()), |(file, saved)| file.compact(saved))
     }
 
     /// Makes what was written to files survive a power failure. To be called before its position is committed.
@@ -360,13 +361,13 @@ impl Exporter {
 
 /// Writes the position file, unless it holds just that.
 fn save(
-    file: &Option<PositionFile>,
+    file: &mut Option<PositionFile>,
     last: &mut Option<Saved>,
     saved: Saved,
     synced: bool,
     events: &Events,
 ) -> Result<()> {
-    let Some(file) = file.as_ref().filter(|_| last.as_ref() != Some(&saved)) else { return Ok(()) };
+    let Some(file) = file.as_mut().filter(|_| last.as_ref() != Some(&saved)) else { return Ok(()) };
     if let Some(path) = file.path_if_missing().filter(|_| last.is_some()) {
         events.report(Event::PositionDeleted(path.to_owned()));
     }

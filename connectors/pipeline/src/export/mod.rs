@@ -28,6 +28,7 @@
 //! # }
 //! ```
 
+mod changes;
 mod channel_files;
 mod commit_schedule;
 mod event;

@@ -4,6 +4,8 @@
 //! and skips no record. With output files it also holds the length that the output had at that position. The next run
 //! truncates the output to it, unless the last one ended its output as it should, so nothing is duplicated either. The output is synced before each such position is saved, so
 //! that this holds after a power failure too. Other positions are not synced: after a power failure the file may be an older one.
+//!
+//! A small file is replaced at each save. A large one gets a line with the [changes](super::changes), until those are as long as the rest.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,10 +18,14 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::error::{Context, Error, Result};
+use crate::export::changes;
 use crate::export::file::lock;
 use crate::export::length::{Length, Origin};
 use crate::selection::Selection;
 use crate::source::BEFORE_FIRST;
+
+/// A file of at most this many bytes is always written whole, which costs one page as an append does.
+const SMALL: u64 = 4096;
 
 /// What a position file belongs to. One file is not used for two.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +85,18 @@ pub(crate) struct PositionFile {
     filter: Option<String>,
     /// When this run began, if it names no other machine.
     began_here: Option<Timestamp>,
+    /// Set after a save of this run that has succeeded.
+    written: Option<Written>,
+    /// The file has lines with changes.
+    has_changes: bool,
+}
+
+#[derive(Debug)]
+struct Written {
+    saved: Saved,
+    /// The length of the first line, and that of the file.
+    whole: u64,
+    len: u64,
 }
 
 impl PositionFile {
@@ -97,6 +115,8 @@ impl PositionFile {
             began_at_end: false,
             filter: None,
             began_here: None,
+            written: None,
+            has_changes: false,
         }
     }
 
@@ -108,7 +128,9 @@ impl PositionFile {
 
     /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
     pub(crate) fn begin(&mut self, begins_at_end: bool, filter: Option<&str>) -> Option<&'static str> {
-        let saved = fs::read(&self.path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+        let (saved, has_changes) = changes::apply(&fs::read(&self.path).unwrap_or_default());
+        let saved = Some(saved).filter(|saved| !saved.is_null());
+        self.has_changes = has_changes;
         self.began_at_end = saved.as_ref().map_or(begins_at_end, |saved| saved["began_at_end"] == true);
         self.filter =
             filter.map(|text| Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect());
@@ -151,7 +173,7 @@ impl PositionFile {
 
     fn parse(&self, text: &[u8]) -> Result<Option<Saved>> {
         let path = self.path.display();
-        let value: Value = serde_json::from_slice(text).unwrap_or_default();
+        let (value, _) = changes::apply(text);
         if began(&value, self.began_here.is_some()).is_some() {
             return Ok(None);
         }
@@ -245,13 +267,44 @@ impl PositionFile {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(crate) fn save(&self, saved: &Saved, synced: bool) -> Result<bool> {
-        let Some(value) = self.content(saved) else { return Ok(false) };
-        self.replace(&value, synced).map(|()| true)
+    pub(crate) fn save(&mut self, saved: &Saved, synced: bool) -> Result<bool> {
+        let last = self.written.take().filter(|last| last.whole > SMALL && last.len < 2 * last.whole);
+        // After a failed append the file is replaced, which also mends a line that was cut off.
+        self.written = last.and_then(|last| self.append(last, saved, synced));
+        self.has_changes = true;
+        if self.written.is_none() {
+            let Some(value) = self.content(saved, None) else { return Ok(false) };
+            let len = self.replace(&value, synced)?;
+            (self.written, self.has_changes) =
+                (Some(Written { saved: saved.clone(), whole: len, len }), false);
+        }
+        Ok(true)
     }
 
-    fn content(&self, saved: &Saved) -> Option<Value> {
-        let mut value = self.to_json(saved)?;
+    /// Makes the file one line again, as earlier releases and other programs expect it. `saved` is what it holds.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(crate) fn compact(&mut self, saved: &Saved) -> Result<()> {
+        if self.has_changes {
+            self.written = None;
+            self.save(saved, true)?;
+        }
+        Ok(())
+    }
+
+    /// `None` if that has failed, or the file is no longer the one that this run has written.
+    fn append(&self, last: Written, saved: &Saved, synced: bool) -> Option<Written> {
+        let line = format!("{}\n", self.content(saved, Some(&last.saved))?);
+        let mut file = File::options().append(true).open(&self.path).ok()?;
+        file.metadata().ok().filter(|metadata| metadata.len() == last.len)?;
+        file.write_all(line.as_bytes()).and_then(|()| if synced { file.sync_data() } else { Ok(()) }).ok()?;
+        Some(Written { saved: saved.clone(), len: last.len + line.len() as u64, ..last })
+    }
+
+    /// The first line, or the one with the changes since `earlier`.
+    fn content(&self, saved: &Saved, earlier: Option<&Saved>) -> Option<Value> {
+        let mut value = self.to_json(saved, earlier)?;
         if saved.is_closed {
             value["closed"] = true.into();
         }
@@ -274,24 +327,26 @@ impl PositionFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) fn save_began(&self, time: Timestamp) -> Result<()> {
-        self.replace(&json!({ "began": time.0, "began_at_end": self.began_at_end }), true)
+        self.replace(&json!({ "began": time.0, "began_at_end": self.began_at_end }), true).map(drop)
     }
 
-    fn replace(&self, value: &Value, synced: bool) -> Result<()> {
+    /// Returns the new length.
+    fn replace(&self, value: &Value, synced: bool) -> Result<u64> {
+        let line = format!("{value}\n");
         let save = || {
             let mut file = File::create(&self.next)?;
-            file.write_all(format!("{value}\n").as_bytes())?;
+            file.write_all(line.as_bytes())?;
             if synced {
                 file.sync_data()?;
             }
             drop(file);
-            fs::rename(&self.next, &self.path)
+            fs::rename(&self.next, &self.path).map(|()| line.len() as u64)
         };
         save().with_context(|| format!("the position cannot be saved in {}", self.path.display()))
     }
 
     /// `None`: the position in the channel is unknown.
-    fn to_json(&self, saved: &Saved) -> Option<Value> {
+    fn to_json(&self, saved: &Saved, earlier: Option<&Saved>) -> Option<Value> {
         let Saved { positions, unterminated, length, files, .. } = saved;
         let channel = match &self.scope {
             Scope::Channel(channel) => channel,
@@ -307,10 +362,21 @@ impl PositionFile {
                     };
                     entry.to_json()
                 };
-                let channels: Vec<Value> = positions.entries().map(entry).collect();
                 // A release without `all` refuses such a file.
                 let key = if matches!(self.scope, Scope::All(_)) { "all" } else { "pattern" };
-                let mut value = json!({ key: pattern, "channels": channels });
+                let mut value = json!({ key: pattern });
+                match earlier {
+                    None => value["channels"] = positions.entries().map(entry).collect(),
+                    Some(earlier) => {
+                        // Another length of a channel's own file changes its entry too.
+                        let mut same = earlier.positions.clone();
+                        if *files != earlier.files {
+                            same.retain(|_, channel, _| files.get(channel) == earlier.files.get(channel));
+                        }
+                        value["changed"] = positions.changed_since(&same).map(entry).collect();
+                        value["removed"] = positions.removed_since(&earlier.positions).map(entry).collect();
+                    }
+                }
                 for (node, place) in positions.places() {
                     value["deletions"][node.to_string()] = place.into();
                 }
@@ -348,7 +414,7 @@ pub fn positions_in_partitions(path: &Path, channel: &ChannelName) -> Option<Cha
 pub fn resave_position(selection: &Selection, content: &[u8]) -> Option<(ChannelPositions, Value)> {
     let file = PositionFile::new(Path::new(""), Scope::of(selection).ok()?);
     let saved = file.parse(content).ok()??;
-    file.content(&saved).map(|content| (saved.positions, content))
+    file.content(&saved, None).map(|content| (saved.positions, content))
 }
 
 fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
@@ -503,7 +569,7 @@ mod tests {
     #[test]
     fn a_saved_position_is_loaded_again() {
         let dir = tempfile::tempdir().unwrap();
-        let file = of_channel(&dir.path().join("at"), "a/b");
+        let mut file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
         let length =
             Length { bytes: 1 << 60, checksum: Some(7), file: Some(Origin { identity: u64::MAX, name: 7 }) };
@@ -544,7 +610,7 @@ mod tests {
         let text = r#"{"channel":"a/b","log":"abababababababababababababababab","epoch":3,"offset":42}"#;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("at");
-        let file = of_channel(&path, "a/b");
+        let mut file = of_channel(&path, "a/b");
         fs::write(&path, text).unwrap();
         assert_eq!(file.load().unwrap(), Some(saved(42)));
         file.save(&saved(42), true).unwrap();
@@ -556,7 +622,7 @@ mod tests {
     fn saved_positions_of_a_pattern_are_loaded_again() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("at");
-        let file = of_pattern(&path, "a/*");
+        let mut file = of_pattern(&path, "a/*");
         assert_eq!(file.load().unwrap(), None);
         let positions = ["a/b", "a/c"].map(|name| (channel(name), position(7)));
         let length = Length::plain;
@@ -588,10 +654,54 @@ mod tests {
     }
 
     #[test]
+    fn a_large_file_gets_only_the_changes_and_a_line_that_was_cut_off_is_ignored() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("at");
+        let (mut file, text) = (of_pattern(&path, "a/*"), || fs::read(&path).unwrap());
+        let name = |number: u64| channel(&format!("a/{number}"));
+        let mut saved =
+            Saved { positions: (0..100).map(|it| (name(it), position(0))).collect(), ..Saved::default() };
+        file.save(&saved, false).unwrap();
+        let (whole, mut rewrites) = (text().len(), 0);
+        for step in 1..100 {
+            let (before, earlier) = (text(), saved.clone());
+            match step % 4 {
+                0 => saved.positions.retain(|_, channel, _| *channel != name(step)),
+                1 => saved.positions.set(name(100 + step), position(1)),
+                2 => saved.positions.set(name(step), position(step)),
+                _ => {
+                    _ = saved
+                        .files
+                        .insert(name(step), FileEnd { length: Length::plain(step), unterminated: true })
+                }
+            }
+            saved.is_closed = step % 3 == 0;
+            file.save(&saved, false).unwrap();
+            let after = text();
+            assert_eq!(file.load().unwrap().as_ref(), Some(&saved));
+            if after.starts_with(&before) {
+                assert!(after.len() - before.len() < 200 && after.len() < 3 * whole);
+                assert_eq!(file.parse(&after[..after.len() - 2]).unwrap(), Some(earlier));
+                assert!(serde_json::from_slice::<Value>(&after).is_err(), "earlier releases must refuse it");
+            } else {
+                rewrites += 1;
+            }
+        }
+        assert_eq!(rewrites, 1);
+        let mut next = of_pattern(&path, "a/*");
+        next.begin(false, None);
+        next.compact(&saved).unwrap();
+        assert!(serde_json::from_slice::<Value>(&text()).is_ok());
+        fs::write(&path, "replaced by somebody").unwrap();
+        next.save(&saved, false).unwrap();
+        assert_eq!(next.load().unwrap(), Some(saved));
+    }
+
+    #[test]
     fn a_file_of_another_channel_or_with_another_content_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("at");
-        let file = of_channel(&path, "a/b");
+        let mut file = of_channel(&path, "a/b");
         for text in ["", "{}", "7", r#"{"channel":"a/b","log":"ab","epoch":3,"offset":42}"#, "shopping list"]
         {
             fs::write(&path, text).unwrap();

@@ -11,6 +11,7 @@ use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{CursorKey, CursorTake, Cursors, Reply, Request, StreamId};
 use netchan_proto::{ChannelName, CursorName, Instant, LogId, Position, Start};
 
+use super::channel_table::ChannelTable;
 use super::state::{ActiveChannel, ChannelState, MatchingChannel};
 use super::{ChannelPositions, PatternCore, Phase};
 use crate::client::receiver::subscription::{ChannelSubscription, StreamFailure};
@@ -34,6 +35,8 @@ pub(super) struct CursorCommits {
     pub(super) deleted: BTreeSet<ChannelName>,
     /// Channels whose position may differ from their cursor.
     pub(super) moved: BTreeSet<ChannelName>,
+    /// The positions of the last commit at which the cursors were already. The next one need not look at them again.
+    settled: ChannelPositions,
     /// The pattern cursor moves first. Otherwise a report could come again after a later log's records were committed.
     pub(super) awaits_place: bool,
     /// To be committed.
@@ -116,20 +119,28 @@ impl PatternCore {
             self.commits.awaits_place = true;
             self.store_place(place, now);
         }
-        let mut there = Vec::new();
-        for (name, position) in positions.iter() {
-            let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
-            if subscription.is_some_and(|subscription| subscription.is_committed(*position)) {
-                there.push((name.clone(), *position));
-            } else if !self.is_listed || self.channels.contains_key(name) {
-                self.commits.queue.push_back((name.clone(), *position));
+        let earlier = std::mem::replace(&mut self.commits.settled, positions.clone());
+        let moved = self.commits.moved.iter().filter_map(|name| Some((name, positions.get(name)?)));
+        let changed =
+            positions.changed_since(&earlier).map(|(_, name, position)| (name, *position)).chain(moved);
+        let changed: BTreeMap<_, _> =
+            changed.map(|(name, position)| ((name.clone(), position.log), position)).collect();
+        for ((name, log), position) in changed {
+            if !self.is_at(&name, position) {
+                self.commits.settled.remove(&name, log);
+                if !self.is_listed || self.channels.contains_key(&name) {
+                    self.commits.queue.push_back((name, position));
+                }
             }
         }
-        if self.commits.queue.is_empty() && !there.is_empty() {
-            let is_later = |(name, _): &&(ChannelName, Position)| Some(name) > self.commits.checked.as_ref();
-            let next = there.iter().find(is_later).unwrap_or(&there[0]).clone();
-            self.commits.checked = Some(next.0.clone());
-            self.commits.queue.push_back(next);
+        self.uncommitted(); // otherwise every channel that ever had a record would be visited
+        let (settled, checked) = (self.commits.settled.clone(), self.commits.checked.clone());
+        if self.commits.queue.is_empty()
+            && let Some((name, position)) =
+                settled.in_turn(checked.as_ref()).find(|(name, _)| self.channels.contains_key(*name))
+        {
+            self.commits.checked = Some(name.clone());
+            self.commits.queue.push_back((name.clone(), *position));
         }
         self.start_commits(now);
         self.advance_commits(now);
@@ -140,32 +151,44 @@ impl PatternCore {
         positions.place_on(self.place_key()).or_else(|| self.reports.as_ref()?.place())
     }
 
-    /// As [`commit`](Self::commit) with the current [`positions`](Self::positions), but it visits only the channels that have moved.
+    /// As [`commit`](Self::commit) with the current [`positions`](Self::positions).
     pub fn commit_received(&mut self, now: Instant) {
         if !self.is_listed {
             return self.commit(&self.positions(), now);
         }
-        let (mut moved, mut positions) =
-            (std::mem::take(&mut self.commits.moved), ChannelPositions::default());
-        moved.retain(|name| {
-            let position = self.position(name).filter(|position| {
-                !subscription_of(&mut self.channels, &mut self.slots, name)
-                    .is_some_and(|it| it.is_committed(*position))
-            });
-            position.inspect(|position| positions.set(name.clone(), *position)).is_some()
-                || self.is_ready(name)
-        });
-        self.commits.moved = moved;
+        let mut positions = self.uncommitted();
         if positions.is_empty() {
             let after = self.commits.checked.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let in_turn =
-                self.channels.range::<ChannelName, _>((after, Bound::Unbounded)).chain(&self.channels);
+                self.channels.range::<ChannelName, _>((after, Bound::Unbounded)).chain(self.channels.iter());
             positions = in_turn
                 .filter_map(|(name, channel)| Some((name.clone(), self.position_of(channel)?)))
                 .take(1)
                 .collect();
         }
         self.commit(&positions, now);
+    }
+
+    /// The current positions that differ from their cursors. Forgets the other channels that had moved.
+    fn uncommitted(&mut self) -> ChannelPositions {
+        let (mut moved, mut positions) =
+            (std::mem::take(&mut self.commits.moved), ChannelPositions::default());
+        moved.retain(|name| {
+            let position = self.position(name).filter(|position| !self.is_at(name, *position));
+            position.inspect(|position| positions.set(name.clone(), *position)).is_some()
+                || self.is_ready(name)
+        });
+        self.commits.moved = moved;
+        positions
+    }
+
+    /// Returns true if the channel's cursor is known to be at this position.
+    fn is_at(&self, name: &ChannelName, position: Position) -> bool {
+        let subscription = self.channels.get(name).and_then(|channel| match channel.state {
+            ChannelState::Active(slot) => Some(&self.slots[slot].as_ref()?.subscription),
+            _ => channel.paused.as_deref(),
+        });
+        subscription.is_some_and(|subscription| subscription.is_committed(position))
     }
 
     /// Returns true if the position of a channel may move without another frame.
@@ -179,10 +202,7 @@ impl PatternCore {
     /// Whether the cursors are known to be at these positions.
     pub(crate) fn is_committed(&mut self, positions: &ChannelPositions) -> bool {
         !self.moves_place(self.place_in(positions))
-            && positions.iter().all(|(name, position)| {
-                let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
-                subscription.is_some_and(|subscription| subscription.is_committed(*position))
-            })
+            && positions.iter().all(|(name, position)| self.is_at(name, *position))
     }
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
@@ -197,7 +217,7 @@ impl PatternCore {
     /// The channel with this log, if its records are received.
     pub fn channel_of(&self, log: LogId) -> Option<&ChannelName> {
         let moved = self.commits.moved.iter().filter_map(|name| self.channels.get_key_value(name));
-        let mut channels = moved.chain(&self.channels);
+        let mut channels = moved.chain(self.channels.iter());
         let has_log = |position: Position| position.log == log;
         // Programs mostly commit the record that they were given last.
         let last = self.slots.get(self.last_slot).and_then(Option::as_ref);
@@ -422,7 +442,7 @@ pub(super) fn ends_all(error: &Error) -> bool {
 
 /// The subscription of a channel, whether it has a slot or not.
 fn subscription_of<'a>(
-    channels: &'a mut BTreeMap<ChannelName, MatchingChannel>,
+    channels: &'a mut ChannelTable,
     slots: &'a mut [Option<ActiveChannel>],
     name: &ChannelName,
 ) -> Option<&'a mut ChannelSubscription> {

@@ -7,8 +7,8 @@
 //! | file | owns |
 //! |---|---|
 //! | `options` | what to receive, received records |
-//! | `positions` | positions in several channels |
-//! | `state` | what is known about each channel |
+//! | `shared_map`, `positions` | positions in several channels, which are cheap to copy and to compare |
+//! | `state`, `channel_table` | what is known about each channel, and which positions have changed |
 //! | `channels` | the matching channels, as the node reports them |
 //! | `slots` | opening streams, and the credit that they share |
 //! | `idle` | channels that need no stream, in a pattern of many |
@@ -21,6 +21,7 @@
 //! | `merge` | records in the order of their times |
 //! | `share` | reading one node for a receiver of all holders |
 
+mod channel_table;
 mod channels;
 mod cursors;
 mod deletions;
@@ -32,11 +33,12 @@ mod merge;
 mod options;
 mod positions;
 mod share;
+mod shared_map;
 mod slots;
 mod state;
 mod turns;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -46,6 +48,7 @@ use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_SLOTS, SLOT_TURN};
 use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, CursorName, Instant, Partitions, Pattern, Position, Side, Start};
 
+use self::channel_table::ChannelTable;
 use self::cursors::CursorCommits;
 use self::deletions::DeletionReports;
 use self::hold::Hold;
@@ -103,7 +106,7 @@ pub struct PatternCore {
     is_listed: bool,
     /// The time is over at which reading ends: channels that are created later have nothing wanted.
     is_end_time_over: bool,
-    channels: BTreeMap<ChannelName, MatchingChannel>,
+    channels: ChannelTable,
     /// The active channels, by slot.
     slots: Vec<Option<ActiveChannel>>,
     free_slots: BTreeSet<usize>,
@@ -169,7 +172,7 @@ impl PatternCore {
             partitions: None,
             is_listed: false,
             is_end_time_over: false,
-            channels: BTreeMap::new(),
+            channels: ChannelTable::default(),
             slots: Vec::new(),
             free_slots: BTreeSet::new(),
             active: 0,
@@ -277,16 +280,14 @@ impl PatternCore {
     /// The position after the last record given out, for each channel in which reading has begun: resume from them later. A
     /// channel that is not among them is then read from its first record on.
     pub fn positions(&self) -> ChannelPositions {
-        let own = self
-            .channels
-            .iter()
-            .filter_map(|(name, channel)| Some((name.clone(), self.position_of(channel)?)));
+        let active = self.slots.iter().flatten().map(|channel| &channel.name);
+        let own = self.channels.positions(active, |channel| self.position_of(channel));
         let mut positions = match self.options.resume.clone().filter(|positions| !positions.is_empty()) {
             Some(mut positions) => {
-                own.for_each(|(name, position)| positions.set(name, position));
+                own.iter().for_each(|(name, position)| positions.set(name.clone(), *position));
                 positions
             }
-            None => own.collect(),
+            None => own,
         };
         let reports = self.reports.as_deref();
         for (name, position) in reports.into_iter().flat_map(DeletionReports::positions) {
@@ -316,7 +317,7 @@ impl PatternCore {
         for channel in self.slots.iter_mut().flatten() {
             channel.subscription.receiver.close_stream(&mut self.reconnect);
         }
-        self.channels.clear();
+        self.channels = ChannelTable::default();
         self.slots.clear();
         self.free_slots.clear();
         self.to_reopen.clear();

@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 
 use netchan_proto::{ChannelName, Holder, LogId, NodeId, Position};
 
+use super::shared_map::SharedMap;
+
 /// Positions in several channels, to resume from. A receiver by pattern gives its own; a program can store them.
 ///
 /// Those of one node have one entry for each name. Those of [all holders](crate::PatternBuilder::all) have one for each log, with its node.
 ///
 /// A receiver that [reports deletions](crate::PatternBuilder::report_deletions) adds its [place](Self::places) in each node's list of
 /// them. Serde keeps it.
+///
+/// Clones share their memory. So cloning is cheap, and comparing two clones costs about as much as they differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChannelPositions(
     /// The key has the log if the entry has a holder, and else [`LogId::NONE`].
-    BTreeMap<(ChannelName, LogId), (Position, Option<Holder>)>,
+    SharedMap<(ChannelName, LogId), (Position, Option<Holder>)>,
     /// The places in the lists of deletions.
     BTreeMap<NodeId, u64>,
 );
@@ -28,7 +32,8 @@ impl ChannelPositions {
     /// The position in the channel of one holder, such as [that of a record](netchan_proto::Record::holder).
     #[must_use]
     pub fn get_on(&self, holder: Option<&Holder>, channel: &ChannelName) -> Option<Position> {
-        let mut logs = self.0.range((channel.clone(), LogId::NONE)..=(channel.clone(), LogId([0xff; 16])));
+        let mut logs =
+            self.0.from(&(channel.clone(), LogId::NONE)).take_while(|((name, _), _)| name == channel);
         let found = logs.find(|(_, (_, other))| other.as_ref().map(Holder::node) == holder.map(Holder::node));
         found.map(|(_, (position, _))| *position)
     }
@@ -42,10 +47,15 @@ impl ChannelPositions {
 
     /// Sets the position in one channel. If its log has an entry with a holder, that one moves.
     pub fn set(&mut self, channel: ChannelName, position: Position) {
-        match self.0.get_mut(&(channel.clone(), position.log)) {
-            Some((known, _)) => *known = position,
-            None => drop(self.0.insert((channel, LogId::NONE), (position, None))),
+        match self.0.get(&(channel.clone(), position.log)) {
+            Some((_, holder)) => self.0.insert((channel, position.log), (position, holder.clone())),
+            None => self.0.insert((channel, LogId::NONE), (position, None)),
         }
+    }
+
+    /// Removes the position in one channel of a single node, and that in `log` if it has a holder.
+    pub(super) fn remove(&mut self, channel: &ChannelName, log: LogId) {
+        [log, LogId::NONE].into_iter().for_each(|key| self.0.remove(&(channel.clone(), key)));
     }
 
     /// Sets the position in the log of one holder. Without a holder, like [`set`](Self::set).
@@ -67,12 +77,47 @@ impl ChannelPositions {
 
     /// Like [`iter`](Self::iter), with the holders.
     pub fn entries(&self) -> impl Iterator<Item = (Option<&Holder>, &ChannelName, &Position)> {
-        self.0.iter().map(|((channel, _), (position, holder))| (holder.as_ref(), channel, position))
+        self.0.iter().map(entry)
+    }
+
+    /// The entries that are new or have moved since `earlier`, a clone of these positions from before. With other positions it gives the
+    /// same answer, but visits all entries.
+    pub fn changed_since<'a>(
+        &'a self,
+        earlier: &'a ChannelPositions,
+    ) -> impl Iterator<Item = (Option<&'a Holder>, &'a ChannelName, &'a Position)> {
+        self.0.changes(&earlier.0).filter_map(|[_, new]| new).map(entry)
+    }
+
+    /// The entries of `earlier` that are gone. Together with [`changed_since`](Self::changed_since), a program can save only what is new.
+    pub fn removed_since<'a>(
+        &'a self,
+        earlier: &'a ChannelPositions,
+    ) -> impl Iterator<Item = (Option<&'a Holder>, &'a ChannelName, &'a Position)> {
+        self.0.changes(&earlier.0).filter_map(|[old, new]| old.filter(|_| new.is_none())).map(entry)
+    }
+
+    /// All positions, beginning after the channel `last` and going round.
+    pub(super) fn in_turn(
+        &self,
+        last: Option<&ChannelName>,
+    ) -> impl Iterator<Item = (&ChannelName, &Position)> {
+        let later = last.map(|last| self.0.from(&(last.clone(), LogId([0xff; 16]))));
+        later
+            .into_iter()
+            .flatten()
+            .chain(self.0.iter())
+            .map(entry)
+            .map(|(_, channel, position)| (channel, position))
     }
 
     /// Keeps only the entries for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(Option<&Holder>, &ChannelName, &Position) -> bool) {
-        self.0.retain(|(channel, _), (position, holder)| keep(holder.as_ref(), channel, position));
+        for (key, (position, holder)) in self.0.clone().iter() {
+            if !keep(holder.as_ref(), &key.0, position) {
+                self.0.remove(key);
+            }
+        }
     }
 
     /// The number of positions.
@@ -84,7 +129,7 @@ impl ChannelPositions {
     /// Whether there are no positions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.len() == 0
     }
 
     /// How far each node's deletions were reported. A receiver of a single node has [`NodeId::NONE`] for it. A program that stores the
@@ -111,15 +156,24 @@ impl ChannelPositions {
 
     /// Returns true if no receiver has left a trace in them.
     pub(crate) fn is_of_first_run(&self) -> bool {
-        self.0.is_empty() && self.1.is_empty()
+        self.is_empty() && self.1.is_empty()
     }
+}
+
+type Stored = ((ChannelName, LogId), (Position, Option<Holder>));
+
+fn entry(((channel, _), (position, holder)): &Stored) -> (Option<&Holder>, &ChannelName, &Position) {
+    (holder.as_ref(), channel, position)
 }
 
 /// Positions on a single node: the last one of a name counts.
 impl FromIterator<(ChannelName, Position)> for ChannelPositions {
     fn from_iter<T: IntoIterator<Item = (ChannelName, Position)>>(positions: T) -> ChannelPositions {
-        let entry = |(channel, position)| ((channel, LogId::NONE), (position, None));
-        ChannelPositions(positions.into_iter().map(entry).collect(), BTreeMap::new())
+        let mut all = ChannelPositions::default();
+        positions
+            .into_iter()
+            .for_each(|(channel, position)| all.0.insert((channel, LogId::NONE), (position, None)));
+        all
     }
 }
 
