@@ -165,8 +165,8 @@ pub const SERVED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Credit of a new receiver's stream. The receiver grants more as records are consumed: 1 MiB.
 pub const CREDIT_WINDOW: u64 = 1 << 20;
-/// The size up to which a window grows over a long round trip: 8 MiB.
-pub const MAX_WINDOW: u64 = 8 << 20;
+/// The size up to which a window grows over a long round trip, unless another limit is set: 32 MiB.
+pub const MAX_WINDOW: u64 = 32 << 20;
 /// The longest round trip that windows and workers adapt to.
 pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 /// Credit of a publisher whose connection already has eight publishers: 64 KiB.

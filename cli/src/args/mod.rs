@@ -342,7 +342,7 @@ mod tests {
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
             ) => "1s",
             Some("heartbeat" | "peer-timeout" | "expire-idle") => "20s",
-            Some("max-peer-memory") => "1M",
+            Some("max-peer-memory" | "max-window") => "1M",
             _ => "1",
         };
         value.to_owned()

@@ -57,6 +57,10 @@ pub(super) fn age_limit(text: &str) -> Result<Limit<Duration>, String> {
     limit(text, duration)
 }
 
+pub(super) fn window(text: &str) -> Result<u64, String> {
+    Some(size(text)?).filter(|bytes| *bytes >= 1 << 20).ok_or_else(|| "must be at least 1M".into())
+}
+
 pub(super) fn size_limit(text: &str) -> Result<Limit<u64>, String> {
     limit(text, size)
 }

@@ -66,6 +66,9 @@ impl Home {
         if let Some(time) = self.heartbeat {
             builder = builder.heartbeat(time);
         }
+        if let Some(bytes) = self.max_window {
+            builder = builder.max_window(bytes);
+        }
         if self.compress_uploads {
             // A build without it takes LZ4.
             builder = builder.upload_compression(netchan::Compression::Zstd);

@@ -297,6 +297,15 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Limits the bytes that may be on their way in one stream to or from this node. Such a window begins at 1 MiB, and grows while a long
+    /// round trip holds the rate back. The default is 32 MiB, which allows 670 MB/s at 50 ms. A sender needs the limit on both nodes.
+    ///
+    /// A receiver or a remote sender may keep this much in memory. The node that has the channel stays within its [limits](Self::limits).
+    pub fn max_window(mut self, bytes: u64) -> NodeBuilder<Rt> {
+        self.settings.max_window = Some(bytes);
+        self
+    }
+
     /// Compresses the records of this node's senders and pushes on their way to other nodes. Their channels store them as before.
     /// If either side lacks the codec, LZ4 is used. An older node gets them uncompressed. Default: no compression.
     pub fn upload_compression(mut self, compression: netchan_proto::Compression) -> NodeBuilder<Rt> {

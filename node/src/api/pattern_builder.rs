@@ -99,7 +99,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// Fixes how many bytes may be sent ahead for each of the first eight channels. Each further channel has 64 KiB.
     ///
     /// By default the first eight begin at 1 MiB. Unless the channels are merged by time, all windows then grow over a long round
-    /// trip, within about 16 MiB together.
+    /// trip, together from 16 MiB up to the node's [limit](crate::NodeBuilder::max_window).
     pub fn window(self, bytes: u64) -> PatternBuilder<Rt> {
         self.set(|options| options.window = fixed_window(bytes))
     }

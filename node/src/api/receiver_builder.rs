@@ -51,8 +51,8 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         self.set(|options| options.start = start)
     }
 
-    /// Fixes how many bytes the sender may send ahead of this receiver. By default that begins at 1 MiB, and grows up to 8 MiB
-    /// while the receiver keeps up over a long round trip.
+    /// Fixes how many bytes the sender may send ahead of this receiver. By default that begins at 1 MiB, and grows up to the
+    /// node's [limit](crate::NodeBuilder::max_window) while the receiver keeps up over a long round trip.
     pub fn window(self, bytes: u64) -> ReceiverBuilder<Rt> {
         self.set(|options| options.window = fixed_window(bytes))
     }

@@ -229,6 +229,7 @@ impl Reconnect {
             peer_timeout: self.node.ping_timeout(),
         };
         self.inner.on_connected(config, now);
+        self.inner.connection().into_iter().for_each(|it| it.set_max_window(self.node.max_window()));
         (self.side, self.failure) = (side, None);
     }
 

@@ -32,9 +32,10 @@ use self::shutdown::{Shutdown, Stage};
 use crate::client::locate;
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
+use crate::core::custody::Role;
 use crate::core::defaults::Defaults;
 use crate::core::directory::Directory;
-use crate::core::node::NodeCore;
+use crate::core::node::{LinkSettings, NodeCore};
 use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
 use crate::driver::cluster::{Joining, LateDatagrams};
@@ -78,6 +79,7 @@ pub(crate) struct Settings {
     /// For TCP connections, in both directions.
     pub(crate) keepalive: Keepalive,
     pub(crate) heartbeat: Option<Duration>,
+    pub(crate) max_window: Option<u64>,
     pub(crate) upload_compression: Compression,
     pub(crate) joining: Joining,
     pub(crate) tls: TlsSettings,
@@ -94,6 +96,11 @@ impl Settings {
         Defaults { by_pattern: Arc::clone(&self.defaults), standby: Standby::of(self.data_dir.as_deref()) }
     }
 
+    fn links(&self) -> LinkSettings {
+        let max_window = self.max_window.unwrap_or(netchan_proto::limits::MAX_WINDOW);
+        LinkSettings { peer_timeout: self.keepalive.total(), heartbeat: self.heartbeat, max_window }
+    }
+
     fn apply_to(&self, store: &Store) {
         if let Some(limit) = self.max_cursors {
             store.cursors().set_limit(limit);
@@ -101,6 +108,10 @@ impl Settings {
         // Any other node is a visitor like `netchan recv`, and its directory may be a backup.
         if !self.shared || self.standby || self.listen.is_some() || self.bucket.is_some() {
             store.apply_time_limits();
+        }
+        // A borrower has to be able to return the directory quickly.
+        if self.role() == Role::Borrower {
+            store.disable_journal();
         }
     }
 }
@@ -215,8 +226,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Rt::adapt(settings.node.clone()),
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
-                settings.keepalive.total(),
-                settings.heartbeat,
+                settings.links(),
                 settings.all_defaults(),
             )?),
             tokens,
@@ -351,8 +361,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
             Arc::clone(&self.tokens),
             Arc::clone(&self.spare_port),
-            self.settings.keepalive.total(),
-            self.settings.heartbeat,
+            self.settings.links(),
             self.settings.all_defaults(),
         )
     }

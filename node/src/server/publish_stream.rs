@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use netchan_proto::batch::{Batch, BatchError, BatchStream, HEADER_LEN};
 use netchan_proto::conn::Window;
-use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
+use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset, Position};
 use netchan_store::{AppendError, ChannelUse, Log, LogError, Watermark};
@@ -607,7 +607,7 @@ impl Appender {
     /// Grants credit: a window beyond what was appended, or the rest of a larger batch that has begun to arrive. One stream at a
     /// time may send such a batch.
     fn grant(&mut self, id: StreamId, shared: &mut Shared) {
-        let max = if shared.may_grow_window() { MAX_WINDOW } else { 0 };
+        let max = if shared.may_grow_window() { u64::MAX } else { 0 };
         self.window.adapt(self.appended, max, &shared.connection);
         let partial = self.batches.partial_len() as u64;
         let is_large = partial > self.window.size()

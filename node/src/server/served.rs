@@ -87,9 +87,11 @@ impl Served {
         };
         let driver = Arc::new(DriverWaker::default());
         node.wake_on_change(&driver);
+        let mut connection = Connection::new(config, now);
+        connection.set_max_window(node.max_window());
         let shared = Shared {
             node: node.clone(),
-            connection: Connection::new(config, now)
+            connection: connection
                 .serving_appends()
                 .serving_key_conditions()
                 .serving_ends()

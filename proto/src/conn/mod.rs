@@ -160,6 +160,7 @@ pub struct Connection {
     now: Instant,
     last_received: Instant,
     round_trip: RoundTrip,
+    max_window: u64,
     /// PING is sent this much sooner than usual.
     ping_lead: Duration,
     /// Whether bytes have arrived since the connection was last idle.
@@ -204,6 +205,7 @@ impl Connection {
             now,
             last_received: now,
             round_trip: RoundTrip::default(),
+            max_window: crate::limits::MAX_WINDOW,
             ping_lead: Duration::ZERO,
             busy: true,
             pinged: None,

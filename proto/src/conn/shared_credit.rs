@@ -1,6 +1,6 @@
 //! Credit that all receiving streams of a connection share, in addition to their own (spec/06-flow.md).
 
-use super::Connection;
+use super::{Connection, Window};
 use crate::wire::{Message, StreamId};
 
 /// Totals of the ranges in all DATA frames of a connection.
@@ -14,6 +14,7 @@ pub(super) struct SharedCredit {
     pub(super) earned: u64,
     /// The total that this side allows.
     granted: u64,
+    window: Option<Window>,
 }
 
 impl SharedCredit {
@@ -38,6 +39,15 @@ impl Connection {
             self.shared.granted = total;
             self.send(StreamId::CONNECTION, &Message::SharedCredit(total));
         }
+    }
+
+    /// As [`grant_shared`](Self::grant_shared), with a window that grows with the round trip.
+    #[doc(hidden)]
+    pub fn grant_shared_growing(&mut self, initial: u64, held: u64) {
+        let mut window = self.shared.window.unwrap_or(Window::new(initial));
+        window.adapt(self.shared.received.saturating_sub(held), u64::MAX, self);
+        self.shared.window = Some(window);
+        self.grant_shared(window.size(), held);
     }
 
     /// Sender: whether streams may begin further batches. Those that were begun are completed in any case.

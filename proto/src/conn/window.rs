@@ -42,6 +42,11 @@ impl Connection {
         self.round_trip.shortest.unwrap_or_default()
     }
 
+    /// Sets the size up to which the windows of this side grow. The default is [`MAX_WINDOW`](crate::limits::MAX_WINDOW).
+    pub fn set_max_window(&mut self, bytes: u64) {
+        self.max_window = bytes;
+    }
+
     /// Returns true until the last PING is answered. The peer has then read all that was sent before it.
     #[doc(hidden)]
     pub fn awaits_pong(&self) -> bool {
@@ -84,9 +89,10 @@ impl Window {
         self.initial / 4
     }
 
-    /// Adapts the size to the rate at which the total `consumed` rises, up to `max`. It never falls below the initial size.
+    /// Adapts the size to the rate at which the total `consumed` rises, up to `max` and the connection's limit. It never falls below
+    /// the initial size.
     pub fn adapt(&mut self, consumed: u64, max: u64, connection: &Connection) {
-        self.adapt_at(consumed, max, connection.round_trip(), connection.now);
+        self.adapt_at(consumed, max.min(connection.max_window), connection.round_trip(), connection.now);
     }
 
     fn adapt_at(&mut self, consumed: u64, max: u64, round_trip: Duration, now: Instant) {

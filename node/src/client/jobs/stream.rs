@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::groups::MessageFlow;
-use netchan_proto::limits::{CREDIT_WINDOW, MAX_WINDOW};
+use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{Opened, StreamId};
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset};
 
@@ -131,7 +131,7 @@ impl<R: Role> JobStream<R> {
         if flow.send(connection) && flow.queued() == 0 {
             waker.wake_by_ref(); // the program may have said more than was queued
         }
-        flow.adapt_window(connection, MAX_WINDOW);
+        flow.adapt_window(connection, u64::MAX);
         flow.grant(connection, true);
         if let Some(backlog) = &mut self.backlog {
             backlog.work(connection, now);

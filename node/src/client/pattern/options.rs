@@ -33,7 +33,7 @@ pub struct PatternOptions {
     pub resume: Option<ChannelPositions>,
     /// The flow control window of each of the first eight channels: bytes that may be in flight. At least 64 KiB; default 1 MiB.
     /// Other channels have 64 KiB, and 8 MiB together unless they are merged. One channel at a time may receive a batch that is larger.
-    /// With the default, the windows grow over a long round trip, within the same total.
+    /// With the default, the windows grow over a long round trip, and so does their total.
     pub window: u64,
     /// Whether to continue past the records and channels that exist at the first connection. Default: yes.
     pub follow: bool,

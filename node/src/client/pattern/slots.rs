@@ -247,8 +247,12 @@ impl PatternCore {
     pub(super) fn grant_shared(&mut self) {
         let window =
             self.options.window.saturating_mul(FULL_WINDOW_SLOTS as u64).saturating_add(SHARED_WINDOW);
-        if let Some(connection) = self.reconnect.connection().filter(|_| self.options.merge.is_none()) {
-            connection.grant_shared(window, self.index.held);
+        match self.reconnect.connection().filter(|_| self.options.merge.is_none()) {
+            Some(connection) if window_grows(self.options.window) => {
+                connection.grant_shared_growing(window, self.index.held);
+            }
+            Some(connection) => connection.grant_shared(window, self.index.held),
+            None => {}
         }
     }
 

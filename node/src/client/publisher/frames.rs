@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use netchan_proto::client::{ClientError, PublisherEvent};
 use netchan_proto::conn::Event as Frame;
+use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{PublishOpened, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant};
 use netchan_store::AppendError;
@@ -65,10 +66,21 @@ impl PublisherStream {
         }
         let freed = self.publication.take_freed();
         if freed > 0 {
-            self.queue.release(freed);
+            let window = self.grown_window(reconnect);
+            self.queue.release(freed, window);
             self.speed.on_acknowledged(freed, now);
         }
         Ok(())
+    }
+
+    /// The bytes that the node lets be on their way, or 0 if it has never granted more than a first window. It does that only over a
+    /// long round trip, so a near node with a slow disk does not make the queue grow.
+    fn grown_window(&mut self, reconnect: &mut Reconnect) -> usize {
+        let stream = self.publication.stream_id().zip(reconnect.connection());
+        let credit = stream.map_or(0, |(id, connection)| connection.credit(id));
+        self.is_distant |= credit > CREDIT_WINDOW;
+        let window = credit.saturating_add(self.publication.in_flight() as u64).min(self.max_window);
+        if self.is_distant { usize::try_from(window).unwrap_or(usize::MAX) } else { 0 }
     }
 
     fn on_opened(&mut self, opened: PublishOpened, lost: Option<Range<u64>>, reconnect: &mut Reconnect) {

@@ -38,7 +38,7 @@ fn drive(queue: &Arc<SendQueue>, records: u64) {
         while let Some(item) = queue.take() {
             let Queued::Batch(batch) = item else { continue };
             taken += batch.len() as u64;
-            queue.release(batch.byte_len());
+            queue.release(batch.byte_len(), 0);
             queue.acknowledge_until(taken);
         }
         if taken == records { Poll::Ready(()) } else { Poll::Pending }
@@ -122,7 +122,7 @@ fn closing_wakes_the_driver_and_all_waiting_tasks() {
             while let Some(item) = queue.take() {
                 let Queued::Batch(batch) = item else { continue };
                 taken += batch.len() as u64;
-                queue.release(batch.byte_len());
+                queue.release(batch.byte_len(), 0);
                 queue.acknowledge_until(taken);
             }
             if queue.is_ready_to_close() && queue.is_empty() { Poll::Ready(()) } else { Poll::Pending }

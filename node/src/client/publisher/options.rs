@@ -27,7 +27,7 @@ pub struct PublisherOptions {
     /// For a channel that is one of several partitions: their number; an error if the channel has another. Default: not checked.
     pub partitions: Option<Partitions>,
     /// Bytes that may be unacknowledged before senders have to wait. One record that is larger is accepted if there are no
-    /// others. Default 8 MiB.
+    /// others. The default of 8 MiB grows with the window that a distant node grants, and any other size is fixed.
     pub max_unacknowledged: usize,
     /// When to stop trying to reach the node. Default: never.
     pub give_up: Option<GiveUp>,

@@ -46,7 +46,7 @@ pub(crate) struct SendQueue {
     pub(super) name: ChannelName,
     pub(super) producer: ProducerId,
     pub(super) events: Events,
-    /// Bytes that may be unacknowledged.
+    /// Bytes that may be unacknowledged, unless the node's window is larger.
     limit: usize,
     /// The program has chosen the producer ID, so a later run can ask for its note.
     can_resume: bool,
@@ -539,15 +539,19 @@ impl SendQueue {
         decision.inspect(|decision| decision.send(Ok(None)));
     }
 
-    /// Batches of `bytes` are acknowledged.
-    pub(super) fn release(&self, bytes: usize) {
+    /// Batches of `bytes` are acknowledged. The queue may now hold a whole `window`, if that is more than its limit.
+    pub(super) fn release(&self, bytes: usize, window: usize) {
         let mut state = lock(&self.state);
         let State { outbox, loan, .. } = &mut *state;
         outbox.release(bytes);
-        loan.iter_mut().for_each(|loan| loan.shrink(outbox));
+        let limit = self.limit.max(window);
+        match loan {
+            Some(loan) => loan.shrink(outbox),
+            None => outbox.set_limit(limit),
+        }
         let mut woken = Vec::new();
         // Sooner, senders would be woken for one record each. Later, the free room would be missing from a long round trip.
-        if state.outbox.bytes() <= self.limit - self.limit / 16 {
+        if state.outbox.bytes() <= limit - self.limit / 16 {
             state.waiting_room.take_all(&mut woken);
         }
         drop(state);

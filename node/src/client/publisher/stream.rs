@@ -56,6 +56,9 @@ pub(crate) struct PublisherStream {
     pub(super) is_moving: bool,
     /// The node has refused its records, and has taken none since.
     pub(super) is_refused: bool,
+    /// The node has let its window grow, and the size up to which the queue follows that.
+    pub(super) is_distant: bool,
+    pub(super) max_window: u64,
     pub(super) requests: Vec<OpenRequest>,
     pub(super) is_sealed: bool,
     pub(super) is_over: bool,
@@ -79,6 +82,7 @@ impl PublisherStream {
             partitions,
             ..
         } = options;
+        let is_fixed = options.max_unacknowledged != netchan_proto::client::Publisher::MAX_UNACKNOWLEDGED;
         let next = if resume { None } else { Some(0) };
         let queue = Arc::new(SendQueue::new(name.clone(), producer, next, options.max_unacknowledged));
         let open = PublishOpen { name, create, durability, producer, content, partitions, settings };
@@ -97,6 +101,8 @@ impl PublisherStream {
             was_opened: false,
             is_moving: false,
             is_refused: false,
+            is_distant: false,
+            max_window: if is_fixed { 0 } else { node.max_window() },
             requests: Vec::new(),
             is_sealed: false,
             is_over: false,

@@ -14,7 +14,7 @@ pub struct ReceiverOptions {
     /// Where to begin. Default: with the next record to come.
     pub start: Start,
     /// The flow control window: bytes that may be in flight to this receiver, and so in its memory. At least 64 KiB. A single
-    /// batch may be larger. The default of 1 MiB grows up to 8 MiB over a long round trip, and any other size is fixed.
+    /// batch may be larger. The default of 1 MiB grows over a long round trip, and any other size is fixed.
     pub window: u64,
     /// Whether to wait for a channel that does not exist yet. Default: yes.
     pub wait: bool,

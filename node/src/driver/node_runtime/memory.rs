@@ -24,6 +24,7 @@ pub(super) fn open<Rt: Runtime>(runtime: &Rt, settings: &mut Settings) -> Result
         StoreOptions { commit: Commit::Manual, clock: Arc::clone(&clock), ..settings.store.clone() };
     let store = Store::open(Arc::new(SimDisk::new(0)), options)?;
     settings.apply_to(&store);
+    store.disable_journal(); // its syncs cost nothing
     (settings.node.store, settings.node.clock) = (Some(store.clone()), clock);
     let mut timer = runtime.timer();
     Ok(Rt::spawn(Box::pin(poll_fn(move |cx| {

@@ -14,7 +14,7 @@ pub use self::poll::ReceiverEvent;
 use self::records::OpenBatch;
 use super::Reconnect;
 use crate::conn::Window;
-use crate::limits::{CREDIT_WINDOW, MAX_DATA, MAX_WINDOW};
+use crate::limits::{CREDIT_WINDOW, MAX_DATA};
 use crate::subscription::awaited::Awaited;
 use crate::subscription::{EndTime, Subscription};
 use crate::wire::{Seek, StreamId};
@@ -91,7 +91,7 @@ pub struct Receiver {
 
 impl Receiver {
     /// A receiver of all records of the channel `name` from `start` on. It waits for a channel that does not exist yet.
-    /// Its window grows from 1 to 8 MiB if the round trip needs that.
+    /// Its window grows from 1 to 32 MiB if the round trip needs that.
     pub fn new(name: ChannelName, start: Start) -> Receiver {
         Receiver { window_grows: true, ..Receiver::with(Subscription::new(name, start, CREDIT_WINDOW, true)) }
     }
@@ -218,7 +218,7 @@ impl Receiver {
         self.allows_large_batch = allows;
     }
 
-    /// Lets the window grow with the round trip, up to [`MAX_WINDOW`]. Call it before a stream is opened.
+    /// Lets the window grow with the round trip, up to the connection's [limit](crate::conn::Connection::set_max_window). Call it before a stream is opened.
     pub fn set_window_grows(&mut self, grows: bool) {
         self.window_grows = grows;
     }
@@ -395,7 +395,7 @@ impl Receiver {
         let (Some(stream), Some(connection)) = (self.stream, reconnect.connection()) else { return };
         if self.window_grows {
             let consumed = self.incoming.consumed_total();
-            self.incoming.window.adapt(consumed, MAX_WINDOW, connection);
+            self.incoming.window.adapt(consumed, u64::MAX, connection);
         }
         if let Some(total) = self.incoming.credit_due() {
             connection.grant(stream.id, total);

@@ -8,6 +8,7 @@ mod fleet;
 mod patterns;
 mod pushes;
 mod senders;
+mod windows;
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};

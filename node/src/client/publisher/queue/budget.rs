@@ -77,7 +77,7 @@ mod tests {
         let filled = queues.each_ref().map(fill);
         assert!(filled[0] > 512 << 10 && filled[19] > STEP / 2, "{filled:?}");
         assert!(filled.iter().sum::<usize>() <= (1 << 20) + 20 * STEP);
-        queues[0].release(filled[0]);
+        queues[0].release(filled[0], 0);
         assert!(fill(&queues[19]) > 2 * STEP);
         drop(queues);
         assert_eq!(budget.0.load(Ordering::Relaxed), 1 << 20);
