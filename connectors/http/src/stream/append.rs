@@ -109,10 +109,7 @@ impl Append {
         let Ok(records) = self.records(&state, payload) else { return Ok(None) };
         channel.touch();
         match send(&sender, &records).await {
-            Ok(offset) => Ok(Some(
-                empty(StatusCode::NO_CONTENT)
-                    .with(NEXT_OFFSET, StreamOffset(Position { log: state.log, epoch, offset })),
-            )),
+            Ok(offset) => Ok(Some(stored(&state, records.len(), Position { log: state.log, epoch, offset }))),
             Err(error) => {
                 lock(&state.sender).take();
                 if matches!(error.kind(), ErrorKind::Sealed | ErrorKind::Deleted) {
@@ -181,7 +178,7 @@ impl Append {
             },
             None => {
                 let end = store_plain(channel, state, &records, if_next).await?;
-                return Ok(empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end)));
+                return Ok(stored(state, records.len(), end));
             }
         };
         let status = if is_data { StatusCode::OK } else { StatusCode::NO_CONTENT };
@@ -290,6 +287,14 @@ fn checked<'a>(records: &'a [NewRecord], state: &State) -> Result<Vec<RecordRef<
         Ok(record)
     };
     records.iter().enumerate().map(check).collect()
+}
+
+/// The answer to a request without a note, whose `count` records end at `end`.
+fn stored(state: &State, count: usize, end: Position) -> Response {
+    if state.config.media_type.is_json() {
+        lock(&state.valid_json).add(end.epoch, Offset(end.offset.0.saturating_sub(count as u64))..end.offset);
+    }
+    empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end))
 }
 
 /// A status below 500 would say that nothing was stored.

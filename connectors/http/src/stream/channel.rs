@@ -19,6 +19,7 @@ use super::disk::Disk;
 use super::headers::MediaType;
 use super::key::Lookups;
 use super::notes::{self, Config, Expiry};
+use super::valid_json::ValidJson;
 use super::writer::{Producer, Writer, Writers};
 use crate::lock::lock;
 use crate::response::{JSON, Refusal};
@@ -67,6 +68,7 @@ pub(super) struct State {
     pub(super) sender: Mutex<Option<(Sender, Epoch)>>,
     /// Where a response was last broken off, and its filter. A retry ends there, so that the read after it gets the reason.
     pub(super) obstacle: Mutex<Option<(Offset, Option<String>)>>,
+    pub(super) valid_json: Mutex<ValidJson>,
     /// The next request must load it again.
     pub(super) is_stale: AtomicBool,
 }
@@ -256,6 +258,7 @@ impl Channel {
             lookups: Lookups::new(Arc::clone(&self.kept_writers)),
             sender: Mutex::default(),
             obstacle: Mutex::default(),
+            valid_json: Mutex::default(),
             is_stale: AtomicBool::new(is_blank),
         })
     }

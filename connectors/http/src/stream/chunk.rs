@@ -87,10 +87,8 @@ impl Chunk {
         match &mut self.form {
             Form::Joined => self.bytes.extend_from_slice(record.payload),
             Form::Array => {
-                let value = without_byte_order_mark(json_payload(record));
-                validate_json(value)?;
-                self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
-                self.bytes.extend_from_slice(value);
+                validate_json(element(record))?;
+                self.push_element(record);
             }
             Form::JsonLines => {
                 self.bytes.extend(
@@ -107,6 +105,17 @@ impl Chunk {
             Form::Records(encoder) => encoder.push_borrowed(&mut self.bytes, channel, || after, record),
         }
         Ok(())
+    }
+
+    pub(super) fn is_array(&self) -> bool {
+        matches!(self.form, Form::Array)
+    }
+
+    /// Adds a record to an array. It must be valid JSON.
+    #[inline]
+    pub(super) fn push_element(&mut self, record: &BorrowedRecord<'_>) {
+        self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
+        self.bytes.extend_from_slice(element(record));
     }
 
     /// Takes the bytes of a body that goes on.
@@ -136,6 +145,11 @@ impl Chunk {
         }
         take(&mut self.bytes)
     }
+}
+
+#[inline]
+fn element<'a>(record: &BorrowedRecord<'a>) -> &'a [u8] {
+    without_byte_order_mark(json_payload(record))
 }
 
 /// A deletion has no payload, and would otherwise stop every reader of its JSON channel.

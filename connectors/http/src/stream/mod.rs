@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `headers`, `query`, `upload` | the parts of a request |
 //! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
+//! | `valid_json` | which records need no check before they go into an array |
 //! | `channel`, `registry` | that state in memory, and the order of writes |
 //! | `disk` | the threads for calls that block |
 //! | `source`, `filter`, `chunk`, `reader`, `memory` | the records of a read |
@@ -35,6 +36,7 @@ mod registry;
 mod source;
 mod text;
 mod upload;
+mod valid_json;
 mod writer;
 
 use std::sync::Arc;

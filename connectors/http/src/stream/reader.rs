@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use netchan::{Error, ErrorKind, GapReason, Offset, Position, RecordBatch, Start};
 
-use super::channel::{Channel, Found};
+use super::channel::{Channel, Found, State};
 use super::chunk::Chunk;
 use super::filter::{self, Guard};
 use super::headers::{NEXT_OFFSET, StreamOffset};
@@ -16,6 +16,7 @@ use super::memory::Share;
 use super::query::Query;
 use super::source::Source;
 use crate::limits::SMALL_CHUNK;
+use crate::lock::lock;
 use crate::response::{Refusal, WithHeaders};
 
 /// Records that are added to a chunk between two looks at its size.
@@ -34,6 +35,7 @@ pub(super) enum Stop {
 
 pub(super) struct Reader {
     source: Source,
+    state: Arc<State>,
     guard: Guard,
     pub(super) chunk: Chunk,
     pub(super) share: Share,
@@ -65,6 +67,7 @@ impl Reader {
         Ok(Reader {
             position: source.position,
             source,
+            state: Arc::clone(state),
             guard,
             chunk,
             share,
@@ -145,6 +148,22 @@ impl Reader {
     }
 
     fn push(&mut self, batch: &RecordBatch, after: Position) -> Result<(), Refusal> {
+        let offsets = batch.first().offset..after.offset;
+        let is_whole_array = self.chunk.is_array() && offsets.end <= self.until;
+        if is_whole_array && lock(&self.state.valid_json).has(after.epoch, &offsets) {
+            batch.iter().for_each(|record| self.chunk.push_element(&record));
+            self.position = after;
+            return Ok(());
+        }
+        self.push_checked(batch, after)?;
+        // A filter may have left out records between these.
+        if is_whole_array && offsets.start.plus(batch.len() as u64) == offsets.end {
+            lock(&self.state.valid_json).add(after.epoch, offsets);
+        }
+        Ok(())
+    }
+
+    fn push_checked(&mut self, batch: &RecordBatch, after: Position) -> Result<(), Refusal> {
         for record in batch.iter().take_while(|record| record.offset < self.until) {
             let next = Position { offset: record.offset.plus(1), ..after };
             if self.guard.refuses(&record) {
