@@ -56,7 +56,7 @@ pub(crate) struct Home {
     /// Time between signs of life on idle connections to other nodes: 15s (the default) to 1h. See docs/links.md
     #[arg(long, value_name = "TIME", env = "NETCHAN_HEARTBEAT", value_parser = heartbeat, hide_short_help = true)]
     pub(crate) heartbeat: Option<Duration>,
-    /// Let at most this much be on its way in a stream over a long round trip: at least 1M, by default 32M. See docs/limits.md
+    /// Let at most this much be on its way to this node in one stream: at least 1M, by default 32M. See docs/limits.md
     #[arg(long, value_name = "SIZE", env = "NETCHAN_MAX_WINDOW", value_parser = window, hide_short_help = true)]
     pub(crate) max_window: Option<u64>,
     /// Compress the records that are sent to other nodes, on their way

@@ -297,10 +297,11 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// Limits the bytes that may be on their way in one stream to or from this node. Such a window begins at 1 MiB, and grows while a long
-    /// round trip holds the rate back. The default is 32 MiB, which allows 670 MB/s at 50 ms. A sender needs the limit on both nodes.
+    /// Limits the bytes that may be on their way to this node in one stream. Such a window begins at 1 MiB, and grows while a long round
+    /// trip holds the rate back. The default is 32 MiB, which allows 670 MB/s at 50 ms.
     ///
-    /// A receiver or a remote sender may keep this much in memory. The node that has the channel stays within its [limits](Self::limits).
+    /// A receiver may keep this much in memory. So may a remote sender, which always has room for 8 MiB: for more than that, both nodes
+    /// need the limit. The node that has the channel stays within its [limits](Self::limits).
     pub fn max_window(mut self, bytes: u64) -> NodeBuilder<Rt> {
         self.settings.max_window = Some(bytes);
         self

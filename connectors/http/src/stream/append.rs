@@ -109,7 +109,11 @@ impl Append {
         let Ok(records) = self.records(&state, payload) else { return Ok(None) };
         channel.touch();
         match send(&sender, &records).await {
-            Ok(offset) => Ok(Some(stored(&state, records.len(), Position { log: state.log, epoch, offset }))),
+            Ok(offset) => {
+                let end = Position { log: state.log, epoch, offset };
+                note_valid(&state, records.len(), end);
+                Ok(Some(stored(end)))
+            }
             Err(error) => {
                 lock(&state.sender).take();
                 if matches!(error.kind(), ErrorKind::Sealed | ErrorKind::Deleted) {
@@ -176,10 +180,7 @@ impl Append {
                 }
                 writer => writer?.store(&records, if_next, Some(&self.progress)).await?,
             },
-            None => {
-                let end = store_plain(channel, state, &records, if_next).await?;
-                return Ok(stored(state, records.len(), end));
-            }
+            None => return Ok(stored(store_plain(channel, state, &records, if_next).await?)),
         };
         let status = if is_data { StatusCode::OK } else { StatusCode::NO_CONTENT };
         self.finish(status, channel, found, &self.progress, next).await.map_err(unfinished)
@@ -289,12 +290,16 @@ fn checked<'a>(records: &'a [NewRecord], state: &State) -> Result<Vec<RecordRef<
     records.iter().enumerate().map(check).collect()
 }
 
-/// The answer to a request without a note, whose `count` records end at `end`.
-fn stored(state: &State, count: usize, end: Position) -> Response {
+/// The answer to a request without a note.
+fn stored(end: Position) -> Response {
+    empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end))
+}
+
+/// Spares readers the check of a request's `count` records, which must end exactly at `end`.
+fn note_valid(state: &State, count: usize, end: Position) {
     if state.config.media_type.is_json() {
         lock(&state.valid_json).add(end.epoch, Offset(end.offset.0.saturating_sub(count as u64))..end.offset);
     }
-    empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end))
 }
 
 /// A status below 500 would say that nothing was stored.
@@ -349,15 +354,23 @@ async fn store_plain(
     records: &[RecordRef<'_>],
     if_next: Option<Offset>,
 ) -> Result<Position, Error> {
-    if !channel.node.is_holder() {
+    let (sender, next) = if channel.node.is_holder() {
+        let sender = channel.sender().open().await?;
+        let append = sender.append(records.iter().copied());
+        let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
+        (Some(sender), appended.next)
+    } else {
         let writer = channel.writer(&state.writers, notes::plain()).await?;
-        return end(channel, state, writer.store(records, if_next, None).await?).await;
+        (None, writer.store(records, if_next, None).await?)
+    };
+    let end = end(channel, state, next).await?;
+    // Otherwise the acknowledgement was lost, and the last records may be another sender's.
+    if next.is_some() {
+        note_valid(state, records.len(), end);
     }
-    let sender = channel.sender().open().await?;
-    let append = sender.append(records.iter().copied());
-    let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
-    let end = end(channel, state, appended.next).await?;
-    *lock(&state.sender) = Some((sender, end.epoch));
+    if let Some(sender) = sender {
+        *lock(&state.sender) = Some((sender, end.epoch));
+    }
     Ok(end)
 }
 

@@ -399,7 +399,7 @@ impl PositionFile {
 /// When the first run began that used the position file at `path`, if none has reached the node.
 #[doc(hidden)]
 pub fn first_run_began(path: &Path, is_here: bool) -> Option<Timestamp> {
-    began(&serde_json::from_slice(&fs::read(path).ok()?).ok()?, is_here)
+    began(&changes::apply(&fs::read(path).ok()?).0, is_here)
 }
 
 /// Returns the positions in the channel's partitions, if an earlier run has found that it has some.

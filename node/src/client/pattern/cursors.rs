@@ -119,12 +119,17 @@ impl PatternCore {
             self.commits.awaits_place = true;
             self.store_place(place, now);
         }
+        // A commit of one record must not pay for all channels that have a backlog.
+        let is_small = positions.len() < self.commits.moved.len();
         let earlier = std::mem::replace(&mut self.commits.settled, positions.clone());
-        let moved = self.commits.moved.iter().filter_map(|name| Some((name, positions.get(name)?)));
-        let changed =
-            positions.changed_since(&earlier).map(|(_, name, position)| (name, *position)).chain(moved);
-        let changed: BTreeMap<_, _> =
-            changed.map(|(name, position)| ((name.clone(), position.log), position)).collect();
+        let entry = |(name, position): (&ChannelName, Position)| ((name.clone(), position.log), position);
+        let changed: BTreeMap<_, _> = if is_small {
+            positions.iter().map(|(name, position)| entry((name, *position))).collect()
+        } else {
+            let moved = self.commits.moved.iter().filter_map(|name| Some((name, positions.get(name)?)));
+            let changed = positions.changed_since(&earlier).map(|(_, name, position)| (name, *position));
+            changed.chain(moved).map(entry).collect()
+        };
         for ((name, log), position) in changed {
             if !self.is_at(&name, position) {
                 self.commits.settled.remove(&name, log);
@@ -133,7 +138,9 @@ impl PatternCore {
                 }
             }
         }
-        self.uncommitted(); // otherwise every channel that ever had a record would be visited
+        if !is_small {
+            self.uncommitted(); // otherwise every channel that ever had a record would be visited
+        }
         let (settled, checked) = (self.commits.settled.clone(), self.commits.checked.clone());
         if self.commits.queue.is_empty()
             && let Some((name, position)) =
