@@ -1,9 +1,8 @@
 //! Sets damaged files aside: they are renamed to a free name that ends in `.bad`, so that earlier ones stay too.
 
-use std::io::{self, IoSlice};
+use std::io;
 
-use crate::disk::read::read_exactly;
-use crate::disk::{Disk, Open};
+use crate::disk::Disk;
 use crate::meta::join;
 
 /// A free path in `dir` that begins with `stem` and ends in `.bad`.
@@ -20,15 +19,4 @@ pub(crate) fn set_aside(disk: &dyn Disk, dir: &str, name: &str) -> io::Result<St
     disk.rename(&join(dir, name), &aside)?;
     disk.sync_dir(dir)?;
     Ok(aside)
-}
-
-/// Copies a file of the data directory itself, and sets the copy aside. Returns its path.
-pub(crate) fn copy_file(disk: &dyn Disk, name: &str) -> io::Result<String> {
-    const CHUNK: usize = 1 << 20;
-    let (from, aside) = (disk.open(name, Open::Read)?, free_path(disk, "", name)?);
-    let to = disk.open(&aside, Open::CreateNew)?;
-    for at in (0..from.size()?).step_by(CHUNK) {
-        to.write_all_at(&[IoSlice::new(&read_exactly(&*from, at, CHUNK)?)], at)?;
-    }
-    to.sync().map(|()| aside)
 }

@@ -153,6 +153,7 @@ fn print_log(log: &RepairReport, as_json: bool) -> io::Result<()> {
     let records: u64 = log.lost().map(|(from, to)| to.0.saturating_sub(from.0)).sum();
     let result = match (log.is_clean(), records) {
         (true, _) => "nothing to repair".to_owned(),
+        (false, 0) if log.dir == "journal" => "the newest records of some channels may be lost".to_owned(),
         (false, 0) => "no record is lost".to_owned(),
         (false, records) => format!("{} lost", counted(records, "record")),
     };

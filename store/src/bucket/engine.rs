@@ -17,6 +17,7 @@ use super::selection::Selection;
 use super::trouble::TroubleLog;
 use crate::StoreError;
 use crate::disk::Disk;
+use crate::journal;
 use crate::link::{Hook, Link, Tracker};
 use crate::store::lock_directory;
 
@@ -69,7 +70,7 @@ impl Engine {
         }
         let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
         // The comparison with the bucket would take records that only the commit journal has for missing.
-        crate::journal::Journal::replay(&*disk)?;
+        journal::Journal::replay(&*disk, journal::read(&*disk)?)?;
         let mut journal = match goal {
             Goal::Serve(writer) => Journal::new(Some(writer), now),
             _ => Journal::restoring(

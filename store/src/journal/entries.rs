@@ -77,7 +77,7 @@ impl Entries {
     }
 }
 
-fn by_segment(log: LogId, entries: &[Entry]) -> impl Iterator<Item = (FileName, &[Entry])> {
+pub(super) fn by_segment(log: LogId, entries: &[Entry]) -> impl Iterator<Item = (FileName, &[Entry])> {
     let segments = entries.chunk_by(|a, b| a.segment == b.segment);
     segments.map(move |entries| (FileName { log, kind: FileKind::Segment(entries[0].segment) }, entries))
 }

@@ -2,8 +2,10 @@
 
 use std::io::{self, IoSlice};
 
+use bytes::Bytes;
+
 use super::entries::Entries;
-use super::format::{self, ROUNDS_AT};
+use super::format::{self, PAGE, ROUNDS_AT};
 use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open, if_found};
 use crate::meta::{self, failed};
@@ -99,38 +101,82 @@ fn sync_entries(disk: &dyn Disk) -> Result<(), StoreError> {
 pub(crate) struct Found {
     pub(super) entries: Entries,
     has_files: bool,
-    /// The files that have lost durable rounds, each with its first damaged byte.
-    pub(crate) damage: Vec<(&'static str, u64)>,
+    pub(crate) damage: Vec<Damage>,
+}
+
+/// A file that may have lost durable rounds.
+#[derive(Debug)]
+pub(crate) struct Damage {
+    pub(crate) path: &'static str,
+    /// The first damaged byte.
+    pub(crate) byte: u64,
+    pub(crate) contents: Bytes,
+}
+
+impl Damage {
+    /// Stands for the directory of a log in reports.
+    pub(crate) const DIR: &str = "journal";
+    pub(crate) const WHAT: &str =
+        "the commit journal is damaged: after a power cut, the newest records of some channels may be lost";
+
+    /// Returns the path of the copy.
+    pub(crate) fn keep_copy(&self, disk: &dyn Disk) -> io::Result<String> {
+        let path = quarantine::free_path(disk, "", self.path)?;
+        let copy = disk.open(&path, Open::CreateNew)?;
+        copy.write_all_at(&[IoSlice::new(&self.contents)], 0)?;
+        copy.sync().map(|()| path)
+    }
 }
 
 /// Reads both files. Takes no lock and changes nothing.
 pub(crate) fn read(disk: &dyn Disk) -> Result<Found, StoreError> {
+    read_with(disk, |file, len| Ok((read_exactly(file, 0, len)?, None)))
+}
+
+/// As [`read`], but takes pages that cannot be read for damage. A start must not: the error may pass.
+pub(crate) fn salvage(disk: &dyn Disk) -> Result<Found, StoreError> {
+    read_with(disk, |file, len| {
+        if let Ok(bytes) = read_exactly(file, 0, len) {
+            return Ok((bytes, None));
+        }
+        let (mut bytes, mut unreadable) = (Vec::new(), None);
+        for at in (0..len).step_by(PAGE) {
+            match read_exactly(file, at as u64, PAGE) {
+                Ok(page) => bytes.extend(page),
+                Err(_) => unreadable = unreadable.or(Some(at as u64)),
+            }
+            bytes.resize(len.min(at + PAGE), 0);
+        }
+        Ok((bytes, unreadable))
+    })
+}
+
+/// `read` returns a file's bytes, and the first that it could not read.
+fn read_with(
+    disk: &dyn Disk,
+    read: impl Fn(&dyn DiskFile, usize) -> io::Result<(Vec<u8>, Option<u64>)>,
+) -> Result<Found, StoreError> {
     let mut found = Found::default();
     for path in PATHS {
-        let read = disk.open(path, Open::Read).and_then(|file| {
-            read_exactly(&*file, 0, usize::try_from(file.size()?.min(MAX_READ)).unwrap_or(usize::MAX))
-        });
-        let Some(bytes) = if_found(read).map_err(failed("reading", path))? else { continue };
-        let contents = format::decode(path, &bytes.into())?;
-        found.entries.extend(contents.entries);
-        found.damage.extend(contents.damaged_at.map(|at| (path, at)));
+        let read = disk
+            .open(path, Open::Read)
+            .and_then(|file| read(&*file, usize::try_from(file.size()?.min(MAX_READ)).unwrap_or(usize::MAX)));
+        let Some((bytes, unreadable)) = if_found(read).map_err(failed("reading", path))? else { continue };
+        let contents = Bytes::from(bytes);
+        let decoded = format::decode(path, &contents)?;
+        found.entries.extend(decoded.entries);
+        found.damage.extend(decoded.damaged_at.or(unreadable).map(|byte| Damage { path, byte, contents }));
         found.has_files = true;
     }
     found.entries.sort();
     Ok(found)
 }
 
-/// Reads what an earlier process has left, and keeps a copy of a damaged file. Also returns whether anything is to be removed.
-pub(super) fn take_over(disk: &dyn Disk) -> Result<(Entries, bool), StoreError> {
-    let found = read(disk)?;
-    for (path, byte) in found.damage {
-        let copy = quarantine::copy_file(disk, path).unwrap_or_else(|error| format!("none: {error}"));
-        tracing::error!(
-            path,
-            byte,
-            copy,
-            "the commit journal is damaged: after a power cut, the newest records of some channels may be lost"
-        );
+/// Takes what an earlier process has left, and keeps a copy of a damaged file. Also returns whether anything is to be removed.
+pub(super) fn take_over(disk: &dyn Disk, found: Found) -> Result<(Entries, bool), StoreError> {
+    for damage in found.damage {
+        let copy = damage.keep_copy(disk).unwrap_or_else(|error| format!("none: {error}"));
+        tracing::error!(damage.path, damage.byte, copy, "{}", Damage::WHAT);
     }
     if found.has_files {
         meta::mark_node(disk, true)?; // somebody may have removed `node`

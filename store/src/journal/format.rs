@@ -10,7 +10,7 @@ use crate::meta::{JOURNAL_MAGIC, check_format, seal, unseal};
 use crate::{MAX_SEGMENT_BYTES, StoreError};
 
 /// The head is there twice, each copy in a page of its own.
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 const HEAD_LEN: usize = 20;
 /// The byte at which the first round begins.
 pub(super) const ROUNDS_AT: usize = 2 * PAGE;

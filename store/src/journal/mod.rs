@@ -39,10 +39,10 @@ use netchan_proto::{LogId, Timestamp};
 use self::entries::Entries;
 pub(crate) use self::entries::Entry;
 use self::files::JournalFile;
-pub(crate) use self::files::read;
+pub(crate) use self::files::{Damage, Found, read, salvage};
 pub(crate) use self::overlay::Overlay;
 use crate::counters::Counters;
-use crate::disk::{Disk, Open, Space};
+use crate::disk::{Disk, Open};
 use crate::meta::failed;
 use crate::sync::{Mutex, locked};
 use crate::table_sizes::table_sizes;
@@ -100,7 +100,7 @@ impl Journal {
     ) -> Result<Journal, StoreError> {
         let (earlier, may_exist) = match disk.is_read_only() {
             true => (Entries::default(), false),
-            false => files::take_over(&*disk)?,
+            false => files::take_over(&*disk, read(&*disk)?)?,
         };
         let salts = options.seed.map_or_else(fastrand::Rng::new, |seed| fastrand::Rng::with_seed(!seed));
         Ok(Journal {
@@ -116,8 +116,8 @@ impl Journal {
     }
 
     /// Writes what an earlier process has left to the segments, and removes it. The caller has locked the directory.
-    pub(crate) fn replay(disk: &dyn Disk) -> Result<(), StoreError> {
-        let (entries, may_exist) = files::take_over(disk)?;
+    pub(crate) fn replay(disk: &dyn Disk, found: Found) -> Result<(), StoreError> {
+        let (entries, may_exist) = files::take_over(disk, found)?;
         entries.write_back(disk, Commit::Manual).map_err(|(_, error)| error)?;
         if may_exist { files::remove(disk) } else { Ok(()) }
     }
@@ -161,7 +161,7 @@ impl Journal {
         }
         let mut files = locked(&self.files);
         let mut due_in = None;
-        if !files.may_exist && self.has_space() {
+        if !files.may_exist && self.can_begin() {
             (files.may_exist, files.since) = (true, now);
             match files::create(&*self.disk, &mut files.salts) {
                 Ok(created) => ([files.current, files.spare], due_in) = (created.map(Some), Some(QUIET)),
@@ -211,11 +211,15 @@ impl Journal {
         (true, is_first.then_some(MAX_AGE))
     }
 
-    /// Returns true if both files can grow to their full size, and leave the space that has to stay free.
-    fn has_space(&self) -> bool {
+    /// Returns true if both files can grow to their full size.
+    fn can_begin(&self) -> bool {
         let most = files::max_len();
-        let fits = |space: Space| space.free >= self.options.min_free(space.total) + 2 * most;
-        self.disk.max_file_len().is_none_or(|limit| limit >= most) && self.disk.space().map_or(true, fits)
+        self.disk.max_file_len().is_none_or(|limit| limit >= most) && self.has_space(2 * most)
+    }
+
+    /// Returns true if these bytes leave the space that has to stay free.
+    fn has_space(&self, bytes: u64) -> bool {
+        self.disk.space().map_or(true, |space| space.free >= self.options.min_free(space.total) + bytes)
     }
 
     /// Lets the spare file take over, if there is one. The entries so far then wait for a checkpoint.
@@ -242,6 +246,9 @@ impl Journal {
                     true => self.rotate(&mut files),
                     false => files.abandon(),
                 }
+            }
+            if !self.has_space(0) {
+                files.abandon();
             }
         }
         if let Err(error) = self.checkpoint(now) {

@@ -4,9 +4,9 @@ use std::io::{self, IoSlice};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use netchan_proto::bucket::{FileKind, FileName};
+use netchan_proto::bucket::FileName;
 
-use super::entries::{Entries, Entry, compare};
+use super::entries::{Entries, Entry, by_segment, compare};
 use super::files::Found;
 use crate::disk::{Disk, DiskFile, DiskLock, Open, Space};
 
@@ -24,8 +24,7 @@ impl<D: Deref<Target: Disk>> Overlay<D> {
 
     fn entries_of(&self, path: &str) -> Option<(FileName, &[Entry])> {
         let name = FileName::parse(path)?;
-        let mut segments = self.entries.of(name.log).chunk_by(|a, b| a.segment == b.segment);
-        Some((name, segments.find(|entries| FileKind::Segment(entries[0].segment) == name.kind)?))
+        by_segment(name.log, self.entries.of(name.log)).find(|(segment, _)| *segment == name)
     }
 }
 

@@ -14,7 +14,7 @@ use super::repair_log::{Repair, RepairReport, RepairStep};
 use super::repair_segments::LogRepair;
 use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
-use crate::journal::{self, Journal, Overlay};
+use crate::journal::{self, Damage, Journal, Overlay};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
 use crate::store::directory::is_marked;
@@ -51,8 +51,9 @@ pub fn repair(
     if meta::is_renewing(disk)? {
         return Err(StoreError::Renewing);
     }
-    let overlay =
-        is_dry_run.then(|| journal::read(disk).map(|found| Overlay::new(disk, found))).transpose()?;
+    let mut found = journal::salvage(disk)?;
+    let damage = std::mem::take(&mut found.damage);
+    let overlay = is_dry_run.then(|| Overlay::new(disk, std::mem::take(&mut found)));
     let disk = overlay.as_ref().map_or(disk, |overlay| overlay);
     let mut logs = find_logs(disk)?;
     for name in names {
@@ -60,9 +61,12 @@ pub fn repair(
             return Err(StoreError::NoChannel { name: name.clone() });
         }
     }
+    for damage in damage {
+        each(set_journal_aside(disk, &damage, is_dry_run)?);
+    }
     if !is_dry_run {
         // Holes that the journal fills are no damage, and its entries would be out of place in a repaired segment.
-        Journal::replay(disk)?;
+        Journal::replay(disk, found)?;
     }
     if names.is_empty() {
         if let Some(node) = repair_node(disk, is_dry_run)? {
@@ -222,4 +226,11 @@ fn repair_node(disk: &dyn Disk, is_dry_run: bool) -> Result<Option<RepairReport>
     }
     let step = RepairStep::SetAside { path: "node".to_owned(), to, bytes: bytes.len() as u64 };
     Ok(Some(RepairReport { steps: vec![step], ..RepairReport::default() }))
+}
+
+fn set_journal_aside(disk: &dyn Disk, damage: &Damage, is_dry_run: bool) -> Result<RepairReport, StoreError> {
+    let to = if is_dry_run { quarantine::free_path(disk, "", damage.path) } else { damage.keep_copy(disk) };
+    let (path, to) = (damage.path.to_owned(), to.map_err(failed("copying", damage.path))?);
+    let step = RepairStep::SetAside { path, to, bytes: damage.contents.len() as u64 };
+    Ok(RepairReport { dir: Damage::DIR.to_owned(), steps: vec![step], ..RepairReport::default() })
 }

@@ -69,9 +69,9 @@ pub struct Unrepaired {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RepairReport {
-    /// The channel; `None` for the state log and the node's identity, and if no intact file names it.
+    /// The channel; `None` for the state log, the node's identity and the commit journal, and if no intact file names it.
     pub name: Option<ChannelName>,
-    /// The log's directory, relative to the data directory; empty for the node's identity.
+    /// The log's directory, relative to the data directory; empty for the node's identity, and `journal` for the commit journal.
     pub dir: String,
     /// The steps in their order, at most 1000.
     pub steps: Vec<RepairStep>,

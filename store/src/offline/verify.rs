@@ -17,7 +17,7 @@ use super::verify_report::{VerifyProgress, VerifyReport};
 use super::verify_segment::{Chain, SegmentCheck};
 use crate::StoreError;
 use crate::disk::{Disk, Open, if_found};
-use crate::journal::{self, Overlay};
+use crate::journal::{self, Damage, Overlay};
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
 use crate::meta::{self, Meta, join};
@@ -75,12 +75,14 @@ pub fn verify(
 
 /// A report if the commit journal is damaged, and the disk with the records that only the journal has.
 fn with_journal(disk: &dyn Disk) -> Result<(Option<VerifyReport>, Overlay<&dyn Disk>), StoreError> {
-    let (found, mut report) = (journal::read(disk)?, VerifyReport::default());
+    let found = journal::salvage(disk)?;
+    let mut report = VerifyReport { dir: Damage::DIR.to_owned(), ..VerifyReport::default() };
     // Rounds that are written during the reading look like damage, but not twice at the same place.
-    let again = if found.damage.is_empty() { Vec::new() } else { journal::read(disk)?.damage };
-    for (path, byte) in found.damage.iter().filter(|damage| again.contains(damage)) {
-        let what = "the commit journal is damaged; after a power cut, the newest records of some channels may be lost";
-        report.add_problem(path, *byte, None, what);
+    let again = if found.damage.is_empty() { Vec::new() } else { journal::salvage(disk)?.damage };
+    for Damage { path, byte, .. } in &found.damage {
+        if again.iter().any(|again| (again.path, again.byte) == (*path, *byte)) {
+            report.add_problem(path, *byte, None, Damage::WHAT);
+        }
     }
     Ok(((!report.is_intact()).then_some(report), Overlay::new(disk, found)))
 }

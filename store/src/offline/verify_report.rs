@@ -25,7 +25,7 @@ pub struct Problem {
 pub struct VerifyReport {
     /// The channel; `None` for the state log, and if no intact file names it.
     pub name: Option<ChannelName>,
-    /// The log's directory, relative to the data directory.
+    /// The log's directory, relative to the data directory; `journal` for the commit journal.
     pub dir: String,
     /// The number of segments.
     pub segments: u64,

@@ -170,7 +170,11 @@ impl Store {
         let mut identities = Identities::new(options.seed);
         let is_read_only = disk.is_read_only();
         let disk = if is_read_only {
-            Arc::new(Overlay::new(Arc::clone(&disk), journal::read(&*disk)?))
+            let found = journal::read(&*disk)?;
+            for damage in &found.damage {
+                tracing::error!(damage.path, damage.byte, "{}", journal::Damage::WHAT);
+            }
+            Arc::new(Overlay::new(Arc::clone(&disk), found))
         } else {
             disk
         };

@@ -11,10 +11,10 @@ use netchan_proto::wire::Counter;
 use netchan_proto::{Durability, Offset};
 use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{
-    Clock, Commit, Log, LogOptions, Store, StoreError, StoreOptions, renew_ids, repair, verify,
+    Clock, Commit, Log, LogOptions, RepairStep, Store, StoreError, StoreOptions, renew_ids, repair, verify,
 };
 
-use crate::rig::{HandClock, append, durable, name, options, segment, texts, try_open};
+use crate::rig::{HandClock, HookedDisk, append, durable, name, options, segment, texts, try_open};
 
 const JOURNAL: [&str; 2] = ["journal.0", "journal.1"];
 const ROUNDS_AT: usize = 8192;
@@ -277,6 +277,45 @@ fn damage_before_an_intact_round_is_reported_and_a_torn_round_is_not() {
     let (records, holes) = crate::rig::read_from(&log, Offset::ZERO, 1 << 20);
     assert_eq!((records.len(), holes), (1, vec![(Offset(0), Offset(1))]));
     assert_eq!(disk.contents("journal.0.bad"), damaged);
+    for is_dry_run in [true, false] {
+        let disk = flipped(&[ROUNDS_AT + 100]);
+        assert_eq!(set_aside(&disk, is_dry_run), ["journal.0.bad"]);
+        assert_eq!(disk.contents("journal.0.bad"), damaged.clone().filter(|_| !is_dry_run));
+    }
+}
+
+/// Repairs, and returns the copies of the journal that are reported.
+fn set_aside(disk: &dyn Disk, is_dry_run: bool) -> Vec<String> {
+    let mut steps = Vec::new();
+    repair(disk, &[], is_dry_run, |report| steps.extend(report.steps), |_| ()).unwrap();
+    let copy = |step| match step {
+        RepairStep::SetAside { path, to, .. } if JOURNAL.contains(&&*path) => Some(to),
+        _ => None,
+    };
+    steps.into_iter().filter_map(copy).collect()
+}
+
+// NC-JRN-006
+#[test]
+fn an_unreadable_page_stops_a_start_and_a_repair_uses_the_others() {
+    let (disk, _) = Busy::cut();
+    let failing = Arc::new(HookedDisk::new(disk.clone()).with_bad_byte(JOURNAL[0], 0));
+    let refused = Store::open(Arc::clone(&failing) as _, options(&HandClock::default())).unwrap_err();
+    assert!(refused.to_string().contains(JOURNAL[0]), "{refused}");
+    assert_eq!(set_aside(&*failing, false), ["journal.0.bad"]);
+    assert_eq!((has_journal(&disk), records(&disk, "c0")), (false, vec!["one".into(), "two".into()]));
+}
+
+// NC-JRN-010
+#[test]
+fn a_checkpoint_removes_the_journal_from_a_nearly_full_volume() {
+    let busy = Busy::on(SimDisk::new(1), |options| StoreOptions { min_free_percent: 5, ..options });
+    busy.write(10, "one");
+    busy.disk.set_capacity(busy.disk.used() / 100 * 103);
+    busy.wait(31);
+    assert!(!has_journal(&busy.disk) && !is_marked(&busy.disk));
+    busy.disk.lose_all();
+    assert_eq!(records(&busy.disk, "c0"), ["one"]);
 }
 
 // NC-JRN-003

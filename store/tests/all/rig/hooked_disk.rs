@@ -13,6 +13,7 @@ type Hook = Box<dyn FnOnce() -> Result<()> + Send>;
 pub(crate) struct HookedDisk {
     pub(crate) disk: SimDisk,
     hook: Mutex<Option<(String, Hook)>>,
+    bad_byte: Option<(&'static str, u64)>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
@@ -23,10 +24,16 @@ impl HookedDisk {
         HookedDisk {
             disk,
             hook: Mutex::default(),
+            bad_byte: None,
             on_sync: Arc::default(),
             on_write: Arc::default(),
             on_writeback: Arc::default(),
         }
+    }
+
+    /// Has each read of this file fail that includes the byte.
+    pub(crate) fn with_bad_byte(self, path: &'static str, byte: u64) -> HookedDisk {
+        HookedDisk { bad_byte: Some((path, byte)), ..self }
     }
 
     /// Lets it happen once, before the next file is opened whose path ends like that. An error of it is the opening's.
@@ -87,7 +94,8 @@ impl Disk for HookedDisk {
         hook.map_or(Ok(()), |(_, hook)| hook())?;
         let file = self.disk.open(path, how)?;
         let (on_sync, on_write) = (Arc::clone(&self.on_sync), Arc::clone(&self.on_write));
-        Ok(Arc::new(File { file, on_sync, on_write, on_writeback: Arc::clone(&self.on_writeback) }))
+        let bad_byte = self.bad_byte.filter(|(bad, _)| *bad == path).map(|(_, byte)| byte);
+        Ok(Arc::new(File { file, bad_byte, on_sync, on_write, on_writeback: Arc::clone(&self.on_writeback) }))
     }
     fn size(&self, path: &str) -> Result<u64> {
         self.disk.size(path)
@@ -114,6 +122,7 @@ impl Disk for HookedDisk {
 
 struct File {
     file: Arc<dyn DiskFile>,
+    bad_byte: Option<u64>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
@@ -127,6 +136,10 @@ impl fmt::Debug for File {
 
 impl DiskFile for File {
     fn read_at(&self, into: &mut Vec<u8>, at: u64) -> Result<usize> {
+        let range = at..at + (into.capacity() - into.len()) as u64;
+        if self.bad_byte.is_some_and(|byte| range.contains(&byte)) {
+            return Err(std::io::Error::other("a bad sector"));
+        }
         self.file.read_at(into, at)
     }
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> Result<()> {
