@@ -35,6 +35,10 @@ impl Apart {
         Apart { far, near: Node::builder().in_memory().start().await.unwrap(), sent: Arc::default() }
     }
 
+    async fn max_window(self, mib: u64) -> Apart {
+        Apart { near: Node::builder().in_memory().max_window(mib << 20).start().await.unwrap(), ..self }
+    }
+
     fn connector(&self) -> impl FnMut() -> std::future::Ready<io::Result<DuplexStream>> + use<> {
         let (far, sent) = (self.far.clone(), Arc::clone(&self.sent));
         move || {
@@ -89,7 +93,7 @@ async fn round_trips(work: impl Future) -> u128 {
 /// NC-FLW-015
 #[tokio::test(start_paused = true)]
 async fn the_window_of_a_quick_receiver_grows_to_its_limit_and_shrinks_when_it_slows_down() {
-    let apart = Apart::with(&["a"], 52).await;
+    let apart = Apart::with(&["a"], 52).await.max_window(8).await;
     let mut receiver = apart.receiver().open().await.unwrap();
     let took = round_trips(read(&mut receiver, 640)).await;
     assert!(took <= 8, "{took}");
@@ -99,6 +103,16 @@ async fn the_window_of_a_quick_receiver_grows_to_its_limit_and_shrinks_when_it_s
         sleep(ROUND_TRIP).await;
     }
     assert_eq!(apart.ahead_of(780).await, 1);
+}
+
+/// NC-FLW-015
+#[tokio::test(start_paused = true)]
+async fn by_default_a_window_grows_to_32_mib() {
+    let apart = Apart::with(&["a"], 110).await;
+    let mut receiver = apart.receiver().open().await.unwrap();
+    read(&mut receiver, 1120).await;
+    let ahead = apart.ahead_of(1120).await;
+    assert!((31..=32).contains(&ahead), "{ahead}");
 }
 
 /// NC-FLW-016
@@ -119,8 +133,8 @@ async fn a_slow_receiver_and_one_with_a_fixed_window_keep_theirs() {
 /// NC-FLW-018
 #[tokio::test(start_paused = true)]
 async fn the_windows_of_a_pattern_grow_within_their_shared_limit_unless_it_merges() {
-    for (merges, expected) in [(false, 11..=18), (true, 2..=4)] {
-        let apart = Apart::with(&["a", "b", "c", "d"], 20).await;
+    for (merges, limit, expected) in [(false, 8, 11..=18), (false, 24, 19..=26), (true, 32, 2..=4)] {
+        let apart = Apart::with(&["a", "b", "c", "d"], 20).await.max_window(limit).await;
         let builder = apart.near.receiver_of("*").from(Start::Earliest).connect_with(apart.connector());
         let builder = if merges { builder.merge_by_time(Duration::ZERO) } else { builder };
         let mut receiver = builder.open().await.unwrap();
