@@ -69,7 +69,7 @@ Examples:
   netchan recv jobs --from earliest --cursor mail --commit-every 5s
   netchan recv 'logs/*' --last 2 --each --no-follow
   netchan recv orders --current --each-key --no-follow
-  netchan recv build7:4747/app --last 5 --tls always --wait 10s
+  netchan recv build7:4747/app --last 5 --tls always --wait 10s --max-window 64M
   netchan recv app --last 5 --no-follow --all --join build7:4747";
 
 /// Receive a channel's records
