@@ -160,6 +160,22 @@ async fn the_window_of_a_publisher_grows() {
     assert_eq!(apart.far.info("a").await.unwrap().next.0, 640);
 }
 
+/// NC-FLW-019
+#[tokio::test(start_paused = true)]
+async fn a_publisher_keeps_more_than_8_mib_unless_its_limit_forbids_it() {
+    for (limit, expected) in [(32, 1..=4), (4, 7..=10)] {
+        let apart = Apart::with(&[], 0).await.max_window(limit).await;
+        let sender = apart.near.sender("a").connect_with(apart.connector()).open().await.unwrap();
+        let send_64_mib = async || {
+            sender.send_batch(std::iter::repeat_n(&RECORD, 1024)).await.unwrap();
+            sender.flush().await.unwrap();
+        };
+        send_64_mib().await;
+        let took = round_trips(send_64_mib()).await;
+        assert!(expected.contains(&took), "{limit}: {took}");
+    }
+}
+
 /// The node stops reading, so the sender's PING waits behind its window.
 #[tokio::test(start_paused = true)]
 async fn a_publisher_with_a_grown_window_outwaits_a_full_channel() {

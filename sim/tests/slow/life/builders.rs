@@ -27,6 +27,7 @@ const EXEMPT: &[(&str, &[&str], &str)] = &[
         &["grant", "grant_on", "tokens"],
         "rights only refuse requests, and the oracle expects each role to get through",
     ),
+    ("NodeBuilder", &["max_window"], "these sockets hold less than the smallest window, so none grows"),
     ("NodeBuilder", &["listen_on"], "it takes a socket of the operating system, and this runtime has none"),
     ("NodeBuilder", &["in_memory"], "such a node has no peers and no disk, so no fault can reach it"),
     ("NodeBuilder", &["listen_if_free"], "it only keeps a program from the port, as a running server does"),

@@ -8,7 +8,6 @@ mod fleet;
 mod patterns;
 mod pushes;
 mod senders;
-mod windows;
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
