@@ -45,7 +45,6 @@ pub struct Source {
 }
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "sources are few, and are not moved often")]
 enum Kind {
     Channel {
         receiver: Receiver,
