@@ -120,6 +120,7 @@ pub(crate) struct RemoteNode {
 }
 
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one for each node that is examined")]
 enum Connection {
     Address(String, Home),
     Command(String),
