@@ -9,7 +9,7 @@ use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{AppendError, Log, LogOptions, Store, StoreOptions, TailRead};
 
 /// A batch of one record as `producer` publishes it.
-fn published(producer: ProducerId, sequence: u64, text: &str) -> Batch {
+pub(crate) fn published(producer: ProducerId, sequence: u64, text: &str) -> Batch {
     let mut builder = BatchBuilder::new(Offset(sequence), None);
     builder.push(Timestamp(1), &text.as_record());
     let stamp = Stamp { seed: &producer.0, epoch: Epoch(0), durable_offset: Offset(0), previous_crc: 0 };

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use netchan_proto::crc::crc32c;
 use netchan_proto::wire::Counter;
-use netchan_proto::{Durability, Offset};
+use netchan_proto::{Durability, Offset, ProducerId};
 use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{
     Clock, Commit, Log, LogOptions, RepairStep, Store, StoreError, StoreOptions, renew_ids, repair, verify,
 };
 
+use crate::append_queue::published;
 use crate::rig::{HandClock, HookedDisk, append, durable, name, options, segment, texts, try_open};
 
 const JOURNAL: [&str; 2] = ["journal.0", "journal.1"];
@@ -255,6 +256,46 @@ fn a_full_disk_opens_and_a_channel_that_lacks_records_waits_for_space() {
     store.delete(&name("c1")).unwrap();
     disk.set_full(false);
     assert_eq!(texts(&store.open_existing(&name("c0")).unwrap().unwrap()), ["one", "two"]);
+}
+
+// NC-JRN-001
+#[test]
+fn each_batch_of_a_log_has_its_own_place() {
+    let (busy, producer) = (Busy::new(), ProducerId([1; 16]));
+    let log = &busy.logs[0];
+    log.append_batch(&log.claim(producer), &published(producer, 0, "published")).unwrap();
+    busy.write(10, "own");
+    assert_eq!(counter(&busy.store, Counter::JOURNAL_ROUNDS), 1);
+    busy.disk.lose_all();
+    assert_eq!(records(&busy.disk, "c0"), ["published", "own"]);
+}
+
+// NC-JRN-014
+#[test]
+fn either_file_may_have_the_older_rounds() {
+    let (disk, _) = Busy::cut();
+    let both = disk.contents(JOURNAL[0]).unwrap();
+    let second = ROUNDS_AT + 16 + u32::from_le_bytes(*both[ROUNDS_AT + 12..].first_chunk().unwrap()) as usize;
+    disk.overwrite(JOURNAL[0], [&both[..ROUNDS_AT], &both[second..]].concat());
+    disk.overwrite(JOURNAL[1], both[..second].to_vec());
+    assert_eq!(problems(&disk), (20, Vec::new()));
+    assert_eq!(records(&disk, "c0"), ["one", "two"]);
+}
+
+// NC-JRN-016
+#[test]
+fn entries_outlast_a_removal_that_is_not_durable() {
+    let busy = Busy::new();
+    busy.write(10, "one");
+    let (removed, dir) = (segment(&busy.logs[0], 0), format!("channels/{}", busy.logs[1].id()));
+    busy.disk.remove_file(&removed).unwrap();
+    busy.disk.rename(&dir, &format!("{dir}.trash")).unwrap();
+    busy.wait(31);
+    busy.disk.rename(&format!("{dir}.trash"), &dir).unwrap();
+    busy.disk.sync_dir("channels").unwrap();
+    busy.disk.lose_all();
+    assert!(busy.disk.size(&removed).is_err(), "a segment is back without its records");
+    assert_eq!(records(&busy.disk, "c1"), ["one"]);
 }
 
 // NC-JRN-005
