@@ -83,6 +83,8 @@ impl Store {
         let log = slot.log.take();
         if let Some(log) = &log {
             log.0.begin_delete();
+            // If the deletion fails, the log is opened again with its last settings and truncation.
+            slot.meta = log.0.current_meta();
             (deletion.first, deletion.end) = (log.first(), Some(log.written()));
         }
         let list = |deletion: &mut Deletion| {

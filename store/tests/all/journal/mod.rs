@@ -9,7 +9,7 @@ use std::sync::Arc;
 use netchan_proto::crc::crc32c;
 use netchan_proto::wire::Counter;
 use netchan_proto::{Durability, Offset, ProducerId};
-use netchan_store::disk::{Disk, SimDisk};
+use netchan_store::disk::{Disk, Fault, SimDisk};
 use netchan_store::{
     Clock, Commit, Log, LogOptions, RepairStep, Store, StoreError, StoreOptions, renew_ids, repair, verify,
 };
@@ -268,6 +268,26 @@ fn each_batch_of_a_log_has_its_own_place() {
     assert_eq!(counter(&busy.store, Counter::JOURNAL_ROUNDS), 1);
     busy.disk.lose_all();
     assert_eq!(records(&busy.disk, "c0"), ["published", "own"]);
+}
+
+// NC-JRN-001
+#[test]
+fn a_failed_deletion_brings_no_truncated_record_back() {
+    let mut failed = 0;
+    for operation in 1..6 {
+        let busy = Busy::new();
+        busy.write(10, "one");
+        busy.write(10, "two");
+        busy.logs[0].truncate_before(Offset(1)).unwrap();
+        busy.disk.fail_at(operation, Fault::Io);
+        if busy.store.delete(&name("c0")).is_err()
+            && let Some(log) = busy.store.open_existing(&name("c0")).unwrap()
+        {
+            assert_eq!(log.first(), Offset(1));
+            failed += 1;
+        }
+    }
+    assert!(failed > 0);
 }
 
 // NC-JRN-014

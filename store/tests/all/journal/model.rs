@@ -1,5 +1,5 @@
 //! The journal's invariant over seeded lives of a store with small tables. Each life ends with a power cut, a kill or a clean stop, and
-//! operations fail meanwhile. `NETCHAN_SEEDS=20000` makes it a campaign, and `NETCHAN_SEED` repeats one seed.
+//! operations fail meanwhile. `NETCHAN_SEEDS=20000` makes it a campaign, and `NETCHAN_SEED` names the first or only seed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -261,8 +261,8 @@ impl World<'_> {
 #[test]
 fn no_acknowledged_record_is_lost_and_no_deleted_one_returns() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds =
-        number("NETCHAN_SEED").map_or(0..number("NETCHAN_SEEDS").unwrap_or(60), |seed| seed..seed + 1);
+    let (first, count) = (number("NETCHAN_SEED"), number("NETCHAN_SEEDS"));
+    let seeds = first.map_or(0..count.unwrap_or(60), |first| first..first + count.unwrap_or(1));
     let mut seen = Seen::default();
     shrink_tables(true);
     for seed in seeds.clone() {
