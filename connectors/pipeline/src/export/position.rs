@@ -268,7 +268,7 @@ impl PositionFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) fn save(&mut self, saved: &Saved, synced: bool) -> Result<bool> {
-        let last = self.written.take().filter(|last| last.whole > SMALL && last.len < 2 * last.whole);
+        let last = self.written.take().filter(|last| last.whole > SMALL);
         // After a failed append the file is replaced, which also mends a line that was cut off.
         self.written = last.and_then(|last| self.append(last, saved, synced));
         self.has_changes = true;
@@ -293,9 +293,12 @@ impl PositionFile {
         Ok(())
     }
 
-    /// `None` if that has failed, or the file is no longer the one that this run has written.
+    /// `None` if that has failed, if replacing the file costs little more, or if it is no longer the one that this run has written.
     fn append(&self, last: Written, saved: &Saved, synced: bool) -> Option<Written> {
         let line = format!("{}\n", self.content(saved, Some(&last.saved))?);
+        if 2 * line.len() as u64 > last.whole || last.len + line.len() as u64 > 2 * last.whole {
+            return None;
+        }
         let mut file = File::options().append(true).open(&self.path).ok()?;
         file.metadata().ok().filter(|metadata| metadata.len() == last.len)?;
         file.write_all(line.as_bytes()).and_then(|()| if synced { file.sync_data() } else { Ok(()) }).ok()?;
