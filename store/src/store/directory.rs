@@ -171,7 +171,15 @@ pub(super) fn meta(disk: &dyn Disk, id: LogId) -> Result<Option<Meta>, StoreErro
 pub(super) fn read_meta(disk: &dyn Disk, placeholder: &Meta) -> Result<Meta, StoreError> {
     let dir = path(placeholder.id);
     let is_own = |meta: &Meta| meta.id == placeholder.id && meta.name == placeholder.name;
-    let Some(mut meta) = find_meta(disk, &dir)?.filter(is_own) else {
+    let found = find_meta(disk, &dir)?;
+    if found.is_none() && !has_segments(disk, &dir)? {
+        // A start has noted it after a kill in its creation, and a power cut has then taken the meta. It never had a record.
+        if !disk.is_read_only() {
+            meta::replace(disk, &dir, "meta", &placeholder.encode())?;
+        }
+        return Ok(placeholder.clone());
+    }
+    let Some(mut meta) = found.filter(is_own) else {
         let what =
             "neither it nor the head of a segment belongs to this channel; restore it, or delete the channel";
         return Err(StoreError::Damaged { path: join(&dir, "meta"), what });
