@@ -223,9 +223,9 @@ impl World<'_> {
             self.check(&bare); // as an earlier release reads it
         }
         let is_read_only = self.random.u8(..3) == 0;
-        disk.set_read_only(
-            is_read_only && disk.size("state/00000000000000000000.log").is_ok_and(|len| len >= 4096),
-        );
+        // A read-only disk cannot finish the creation of the store.
+        let state = disk.contents("state/00000000000000000000.log").unwrap_or_default();
+        disk.set_read_only(is_read_only && state.len() >= 4096 && state[0] != 0);
         // A file whose creation was cut short is damaged from its first byte on, and has no records.
         let is_harmless = |problem: &Problem| {
             problem.byte == 0 && problem.offsets.is_none() && !problem.path.starts_with("journal")
