@@ -223,9 +223,7 @@ impl World<'_> {
             self.check(&bare); // as an earlier release reads it
         }
         let is_read_only = self.random.u8(..3) == 0;
-        // A read-only disk cannot finish the creation of the store.
-        let state = disk.contents("state/00000000000000000000.log").unwrap_or_default();
-        disk.set_read_only(is_read_only && state.len() >= 4096 && state[0] != 0);
+        disk.set_read_only(is_read_only);
         // A file whose creation was cut short is damaged from its first byte on, and has no records.
         let is_harmless = |problem: &Problem| {
             problem.byte == 0 && problem.offsets.is_none() && !problem.path.starts_with("journal")
@@ -241,7 +239,11 @@ impl World<'_> {
     }
 
     fn check(&mut self, disk: &SimDisk) {
-        let store = self.open(disk).unwrap();
+        let store = match self.open(disk) {
+            // A read-only disk cannot finish the creation of the store.
+            Err(_) if disk.is_read_only() && self.told.iter().all(|told| told.id.is_none()) => return,
+            store => store.unwrap(),
+        };
         for (index, told) in self.told.iter().enumerate() {
             let listed = store.list(None, channel(index).as_str(), 1).pop();
             match store.open_existing(&channel(index)) {
