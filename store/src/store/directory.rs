@@ -172,7 +172,7 @@ pub(super) fn read_meta(disk: &dyn Disk, placeholder: &Meta) -> Result<Meta, Sto
     let dir = path(placeholder.id);
     let is_own = |meta: &Meta| meta.id == placeholder.id && meta.name == placeholder.name;
     let found = find_meta(disk, &dir)?;
-    if found.is_none() && !has_segments(disk, &dir)? {
+    if found.is_none() && is_unwritten(disk, &dir)? {
         // A start has noted it after a kill in its creation, and a power cut has then taken the meta. It never had a record.
         if !disk.is_read_only() {
             meta::replace(disk, &dir, "meta", &placeholder.encode())?;
@@ -191,6 +191,13 @@ pub(super) fn read_meta(disk: &dyn Disk, placeholder: &Meta) -> Result<Meta, Sto
         }
     }
     Ok(meta)
+}
+
+/// Returns true if a directory has no meta, and no file with more than the head of a segment.
+fn is_unwritten(disk: &dyn Disk, dir: &str) -> Result<bool, StoreError> {
+    const HEAD: u64 = 4096;
+    let is_empty = |name: &String| name != "meta" && disk.size(&join(dir, name)).is_ok_and(|len| len <= HEAD);
+    Ok(disk.list(dir).map_err(failed("listing", dir))?.iter().all(is_empty))
 }
 
 /// The meta in a directory. Replaces a damaged one by what the head of a segment says, with default options.
