@@ -94,7 +94,7 @@ struct Queue<L> {
     was_keys_turn: bool,
     /// Further threads that may take logs from `for_write` now.
     spare_writers: usize,
-    /// Whether the last commit that was taken was a write. Writes and syncs take turns, so that neither starves.
+    /// True if the last commit that was taken was a write. Writes and syncs take turns, so that neither starves.
     was_write: bool,
     timers: BTreeMap<Timer, Weak<L>>,
     /// Timers set before the clock went back. They run at once.

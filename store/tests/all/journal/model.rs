@@ -18,7 +18,7 @@ const CHANNELS: usize = 6;
 const LIVES: usize = 6;
 const FAULTS: [Fault; 4] = [Fault::Io, Fault::NoSpace, Fault::Writeback, Fault::ReadOnly];
 
-/// What the store has told of a channel.
+/// The results that the store has reported for a channel.
 #[derive(Clone, Default)]
 struct Told {
     id: Option<LogId>,
