@@ -9,6 +9,7 @@
 //!
 //! DATA frames end where batches end as far as credit allows: a receiver need not copy a batch that comes in one frame.
 
+mod decompressing;
 mod newest;
 mod waiting;
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use netchan_proto::batch::compression::Readable;
 use netchan_proto::batch::{BatchHeader, BatchSpan};
 use netchan_proto::filter::apply::Filtered;
 use netchan_proto::limits::{FILTER_TURN, MAX_DATA, MAX_OUTBOUND_BYTES, PROGRESS_INTERVAL};
@@ -62,6 +64,9 @@ pub(super) struct LogSender {
     is_held_back: bool,
     /// Which records to send, if not all.
     filter: Option<FilterState>,
+    /// The compressions that the receiver can read, and the offset at which it has begun.
+    readable: Readable,
+    first: Offset,
     /// Where to continue after a gap that is not reported yet, and why.
     pending_gap: Option<(Offset, GapReason)>,
     last_progress: Option<Instant>,
@@ -129,6 +134,7 @@ impl LogSender {
         waker: Waker,
         progress: Arc<StreamProgress>,
         filter: Option<FilterState>,
+        readable: Readable,
     ) -> LogSender {
         LogSender {
             stream,
@@ -144,6 +150,8 @@ impl LogSender {
             allowance: 0,
             is_held_back: false,
             filter,
+            readable,
+            first: next,
             pending_gap: None,
             last_progress: None,
             waker,
@@ -324,6 +332,9 @@ impl LogSender {
         shared: &mut Shared,
     ) -> Result<TailFilter, ErrorFrame> {
         let from = self.next;
+        if !self.readable.has(header.compression) {
+            self.begin_decompressing();
+        }
         let Some(filter) = &mut self.filter else { return Ok(TailFilter::Whole) };
         if from.skip > 0 {
             return Ok(TailFilter::Whole); // the rest of a batch that passed
@@ -390,8 +401,7 @@ impl LogSender {
             return Flow::Pause;
         }
         // Of decompressed batches, the receiver would compute another one.
-        let is_as_stored = self.filter.as_ref().is_none_or(|filter| !filter.filter().may_decompress());
-        if let Some(digest) = self.log.digest().filter(|_| is_as_stored) {
+        if let Some(digest) = self.log.digest().filter(|_| !self.may_have_decompressed()) {
             shared.connection.digest(self.stream, digest);
         }
         shared.connection.end(self.stream, End::Sealed { final_offset });
@@ -520,6 +530,7 @@ impl LogSender {
 
     /// Begins to send batches as they are in the log, and reads ahead.
     fn start_part(&mut self, permit: Option<ReadPermit>, part: Part, shared: &mut Shared) {
+        let Some(part) = self.readable_beginning(part) else { return self.begin_decompressing() };
         let run = match part {
             Part::Batches(batches) => {
                 let next = BytePosition::start_of(batches.next);

@@ -16,7 +16,7 @@ use netchan_proto::subscription::awaited::Awaited;
 use netchan_proto::wire::{
     End, ErrorFrame, Gap, GapReason, Open, Opened, ReaderKind, Seek, Seeked, StreamId, Truncated,
 };
-use netchan_proto::{ChannelName, Compression, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
+use netchan_proto::{ChannelName, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
 use netchan_store::{ChannelUse, Log, LogError, Store};
 
 use super::error_frame::error_frame;
@@ -242,20 +242,12 @@ impl ReadStream {
         self.register(&log, next, shared);
         let progress = Arc::clone(self.listed.progress());
         progress.start(&log, next);
-        let filter = self.filter_for(&log, shared);
+        let readable = shared.connection.peer().map_or(Readable::ALL, |peer| peer.roles.readable());
+        let filter = self.filter.clone().and_then(|filter| Filter::for_receiver(Some(filter), readable));
         let filter = filter.map(|filter| FilterState::new(filter, log.id(), next, visible_end));
-        let sender = LogSender::new(self.id, log, next, self.waker.clone(), progress, filter);
+        let sender = LogSender::new(self.id, log, next, self.waker.clone(), progress, filter, readable);
         self.state = State::Sending(Box::new(sender));
         Step::Moved
-    }
-
-    /// The filter to read the log with. It decompresses batches that the receiver cannot read. One that lacks only Zstandard,
-    /// as a build without this feature does, gets the batches of all other channels as they are stored, which is faster.
-    fn filter_for(&self, log: &Log, shared: &Shared) -> Option<Filter> {
-        let readable = shared.connection.peer().map_or(Readable::ALL, |peer| peer.roles.readable());
-        let reads_all = readable.has(Compression::Lz4) && readable.has(log.compression());
-        let filter = self.filter.clone();
-        if reads_all { filter } else { Filter::for_receiver(filter, readable) }
     }
 
     /// Registers the receiver with the log's registry, or its new start after a seek. What it was asked to confirm before does

@@ -159,6 +159,53 @@ fn a_receiver_without_the_compression_gets_decompressed_batches() {
     }
 }
 
+/// NC-STR-050, NC-BAT-031: with small batches and with ones that are larger than a read, from memory and from the disk.
+#[test]
+fn batches_from_before_a_change_of_the_compression_are_decompressed_too() {
+    let lacking = [(Compression::Lz4, Roles::NO_LZ4), (Compression::Zstd, Roles::NO_ZSTD)];
+    for (compression, role) in lacking.into_iter().filter(|(compression, _)| compression.is_known()) {
+        for (tail_cache, digits) in [(8 << 20, 50), (1, 50), (1, 250_000)] {
+            let node = TestNode::with(|options| options.tail_cache = tail_cache);
+            let log = node.log("my_log");
+            for compression in [Compression::None, compression, Compression::None] {
+                let settings = Settings::default().compression(compression);
+                node.core.change(&SettingsChange { name: name("my_log"), settings }).unwrap();
+                let numbers = (0..digits).map(|number: u64| format!("{:>16x}", number.wrapping_pow(5) >> 28));
+                log.append(&numbers.collect::<String>().as_record()).unwrap();
+                node.commit();
+            }
+            node.core.seal(&name("my_log")).unwrap();
+
+            for start in 0..3 {
+                let mut link =
+                    Link::of(&node, ConnectionConfig { roles: ALL.and(role), ..peer_config(Side::Dialler) });
+                let start = Offset(start);
+                let id =
+                    link.read_with(Subscription::new(name("my_log"), Start::Offset(start), 1 << 20, false));
+                let reader = link.reader(id);
+                assert!(matches!(reader.end, Some(End::Sealed { final_offset: Offset(3) })));
+                assert_eq!((reader.got.len() as u64, reader.digest), (3 - start.0, None));
+                let mut batches = BatchStream::new(log.id().0);
+                batches.push(reader.ranges.concat().into());
+                while let Some(batch) = batches.next_batch().unwrap() {
+                    assert_eq!(batch.header().compression, Compression::None);
+                }
+            }
+        }
+    }
+}
+
+/// NC-STR-039
+#[test]
+fn a_receiver_without_a_compression_gets_the_digest_of_an_uncompressed_channel() {
+    let node = TestNode::new();
+    letters(&node, Compression::None);
+    let roles = ALL.and(Roles::NO_LZ4).and(Roles::NO_ZSTD);
+    let mut link = Link::of(&node, ConnectionConfig { roles, ..peer_config(Side::Dialler) });
+    let id = link.read("my_log", Start::Earliest);
+    assert_eq!((link.reader(id).got.len(), link.reader(id).digest.is_some()), (60, true));
+}
+
 /// NC-ADM-037, NC-ERR-014
 #[test]
 fn a_compression_that_the_node_lacks_is_refused() {

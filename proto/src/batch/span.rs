@@ -1,6 +1,7 @@
 //! The extent of a batch in a run of batches: the bytes of a log as they are stored, one batch after the other.
 
 use super::HEADER_LEN;
+use super::compression::Compression;
 use crate::types::Offset;
 
 /// The extent of one batch in a run of stored batches.
@@ -35,5 +36,11 @@ impl BatchSpan {
             records: word(40).into(),
             next: Some(Offset(base).plus(word(36).into())),
         }
+    }
+
+    /// The compression of the batch that begins at the start of `bytes`, which the caller must have checked.
+    #[inline]
+    pub fn compression_at(bytes: &[u8]) -> Compression {
+        bytes.get(61).and_then(|code| Compression::from_code(*code)).unwrap_or(Compression::None)
     }
 }

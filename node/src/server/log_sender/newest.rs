@@ -23,7 +23,8 @@ impl LogSender {
             return None;
         }
         let TailRead::Batch(bytes, header) = self.log.read_tail(self.next.offset) else { return None };
-        (bytes.len() <= MAX_BYTES.min(shared.connection.room(self.stream))).then_some((bytes, header))
+        let fits = bytes.len() <= MAX_BYTES.min(shared.connection.room(self.stream));
+        (fits && self.readable.has(header.compression)).then_some((bytes, header))
     }
 
     /// Sends what [`newest`](Self::newest) has returned.
