@@ -266,6 +266,7 @@ fn weaker_modes_acknowledge_written_then_durable() {
     now(sent[2].durable()).unwrap().unwrap();
 }
 
+/// NC-PUB-005
 #[test]
 fn durability_is_known_after_a_reconnect() {
     let (mut core, _handle, sender) = publisher(options());
@@ -427,6 +428,32 @@ fn a_partly_stored_batch_is_not_sent_again_to_a_node_that_forgot_the_producer() 
     wire.run(&mut core, &mut peer);
     assert_eq!(peer.published(), before);
     assert_eq!(now(sent[4].durable()).unwrap().unwrap_err().kind(), ErrorKind::Forgotten);
+}
+
+/// NC-PUB-057: the node forgets the producer's records, which are before `known from`, but not before the end that it has
+/// last reported.
+#[test]
+fn a_publisher_that_was_forgotten_between_two_reconnects_reports_no_loss() {
+    for is_ack_lost in [false, true] {
+        let (mut core, _handle, sender) = publisher(options());
+        let (mut peer, mut wire) = (ScriptedNode::new(), Wire { dials: usize::MAX, ..Wire::new() });
+        (peer.acknowledges, peer.known) = (!is_ack_lost, known(0, 0));
+        send(&sender, 0..5);
+        wire.run(&mut core, &mut peer);
+        peer.sync();
+        peer.disconnect();
+        (peer.acknowledges, peer.known) = (true, known(0, 1005));
+        wire.run(&mut core, &mut peer);
+
+        peer.disconnect();
+        peer.known = known(300, 4305);
+        peer.producers.clear();
+        wire.run(&mut core, &mut peer);
+        send(&sender, 5..6);
+        wire.run(&mut core, &mut peer);
+        now(sender.flush()).unwrap().unwrap();
+        assert_eq!(peer.published(), numbers(0..6), "{is_ack_lost}");
+    }
 }
 
 /// NC-PUB-035

@@ -109,10 +109,11 @@ impl Publication {
             // After a rollback, its records may get lower offsets than before.
             origin: opened.known.map_or(Offset::ZERO, |known| origin.min(known.end)),
             unacked_from: opened.known.map_or(Offset::ZERO, |known| known.end),
-            acked_before: if reported > self.written {
-                opened.known.map(|known| known.end)
-            } else {
-                acked_before
+            acked_before: match self.channel {
+                _ if reported <= self.written => acked_before,
+                // This frame acknowledges records without their offsets: takes the lowest possible (NC-PUB-057).
+                Some(earlier) => opened.known.map(|_| earlier.unacked_from.plus(1)),
+                None => opened.known.map(|known| known.end),
             },
         });
         self.needs_note &= reported == 0 && opened.note.bytes().is_empty();

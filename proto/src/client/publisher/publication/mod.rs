@@ -63,7 +63,7 @@ struct OpenedChannel {
     origin: Offset,
     /// If a record that was sent and is not acknowledged is in the log, then at or after this offset.
     unacked_from: Offset,
-    /// All acknowledged records are before this offset. It is `None` while there are none.
+    /// The offset after the last acknowledged record, as far as it is known. It is `None` while there is none.
     acked_before: Option<Offset>,
 }
 
