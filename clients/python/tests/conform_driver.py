@@ -12,10 +12,12 @@ from typing import Any
 import netchan
 from netchan import aio
 
-SEEDED_VERBS = "receive watch consume collect publish append call work serve"
+SEEDED_VERBS = "receive watch consume collect publish append call work serve tags"
+HAS_TAGS = "NETCHAN_TAGS" in os.environ
 # The kit has the only time limit, so that a busy machine changes no outcome.
 OPTIONS: dict[str, Any] = {
     "token": os.environ.get("NETCHAN_TOKEN"),
+    "tls": "NETCHAN_TLS" in os.environ,
     "open_timeout": None,
     "close_timeout": None,
 }
@@ -44,12 +46,24 @@ def printing_events(target: str) -> Iterator[None]:
         say("conflict", conflict.next)
 
 
+def words(record: netchan.Record) -> list[str]:
+    key = [] if record.key is None else [f"key={record.key.decode()}"]
+    tags = [*key, *(f"{name}:{value.decode()}" for name, value in record.headers)]
+    return [record.payload.decode(), *(tags if HAS_TAGS else [])]
+
+
+def tags_of(tags: list[bytes]) -> dict[str, Any]:
+    key = next((tag.removeprefix(b"key=") for tag in tags if tag.startswith(b"key=")), None)
+    headers = [tuple(tag.decode().split(":")) for tag in tags if b":" in tag]
+    return {"key": key, "headers": headers}
+
+
 def show(target: str, record: netchan.Record) -> None:
-    say_about(target, record.channel, "record", record.offset, record.payload.decode())
+    say_about(target, record.channel, "record", record.offset, *words(record))
 
 
 def handle(job: netchan.Job) -> None:
-    say("job", job.offset, job.attempt, job.payload.decode())
+    say("job", job.offset, job.attempt, *words(job))
     if job.payload == b"fail":
         raise ValueError("the job asks for it")
 
@@ -77,7 +91,9 @@ async def async_lines() -> AsyncIterator[bytes]:
 
 
 def command(verb: str, line: bytes) -> list[bytes]:
-    return line.split() if verb == "append" else [b"send", line]
+    if verb == "append":
+        return line.split()
+    return [b"send", *(line.split(b" ") if HAS_TAGS else [line])]
 
 
 def condition(word: bytes) -> int | None:
@@ -97,8 +113,8 @@ def run_blocking(verb: str, target: str, argument: Any = None, cursor: str | Non
         with netchan.Sender(target, **OPTIONS) as sender:
             for line in lines():
                 match command(verb, line):
-                    case [b"send", payload]:
-                        sender.send(payload)
+                    case [b"send", payload, *tags]:
+                        sender.send(payload, **tags_of(tags))
                     case [b"append", offset, *payloads]:
                         with printing_events(target):
                             say("appended", sender.append(payloads, if_next=condition(offset)))
@@ -131,8 +147,8 @@ async def run_asyncio(verb: str, target: str, argument: Any = None, cursor: str 
         async with aio.Sender(target, **OPTIONS) as sender:
             async for line in async_lines():
                 match command(verb, line):
-                    case [b"send", payload]:
-                        await sender.send(payload)
+                    case [b"send", payload, *tags]:
+                        await sender.send(payload, **tags_of(tags))
                     case [b"append", offset, *payloads]:
                         with printing_events(target):
                             say("appended", await sender.append(payloads, if_next=condition(offset)))

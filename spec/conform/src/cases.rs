@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use clap::ValueEnum;
 
 use crate::Profile;
-use crate::seeded::Role;
+use crate::seeded::Verb;
 use crate::syntax::Expression::{self, Literal, Word};
 use crate::syntax::{self, Line};
 
@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = files![
     "steps",
     "connection",
     "client-handshake",
+    "client-tls",
     "receiver",
     "publisher",
     "worker",
@@ -50,14 +51,14 @@ pub struct Case {
     pub is_strict: bool,
     pub(crate) steps: Vec<Line>,
     /// A seeded case has this instead of steps.
-    pub(crate) role: Option<Role>,
+    pub(crate) verb: Option<Verb>,
 }
 
 impl Case {
     /// The word `positive`, `negative`, `strict` or `seeded`, and the name.
     pub fn listed(&self) -> String {
         match (self.is_strict, self.is_negative) {
-            _ if self.role.is_some() => format!("seeded {self}"),
+            _ if self.verb.is_some() => format!("seeded {self}"),
             (true, _) => format!("strict {self}"),
             (false, true) => format!("negative {self}"),
             (false, false) => format!("positive {self}"),
@@ -136,7 +137,7 @@ impl Library {
                         title,
                         is_negative: verb == "negative",
                         is_strict: verb == "strict",
-                        role: None,
+                        verb: None,
                         steps,
                     });
                 }

@@ -11,6 +11,7 @@ use crate::layouts::{Place, TABLES, parameters};
 use crate::scope::Scope;
 use crate::stream::{MAX_RANGE, Stream};
 use crate::transcript::Transcript;
+use crate::transport::Transport;
 use crate::value::{Item, NONE};
 use crate::{Profile, Stop};
 
@@ -32,6 +33,7 @@ pub(crate) struct Connection {
     number: usize,
     profile: Profile,
     socket: TcpStream,
+    transport: Transport,
     input: Vec<u8>,
     has_preface: bool,
     /// The frame types in the peer's SERVES; empty if they are not known.
@@ -68,6 +70,11 @@ impl Connection {
             number,
             profile,
             socket,
+            transport: if profile == Profile::Server {
+                Transport::Plain
+            } else {
+                Transport::Undecided(number)
+            },
             input: Vec::new(),
             has_preface: false,
             served: Vec::new(),
@@ -96,6 +103,11 @@ impl Connection {
     /// A failed write fails no case: the peer may have refused the first bytes, and its ERROR is still to be read.
     pub(crate) fn write(&mut self, title: &str, bytes: &[u8], context: &mut Context) {
         context.transcript.add(format!("{} kit:  {title}", self.number), bytes);
+        self.transmit(bytes, context);
+    }
+
+    fn transmit(&mut self, bytes: &[u8], context: &mut Context) {
+        let bytes = self.transport.encrypt(bytes.to_vec());
         if let Err(error) = bytes.chunks(self.write_size).try_for_each(|piece| self.socket.write_all(piece)) {
             context.transcript.add(format!("{} kit:  cannot write: {error}", self.number), &[]);
             self.disconnect();
@@ -145,7 +157,8 @@ impl Connection {
     }
 
     pub(crate) fn on_bytes(&mut self, bytes: &[u8], context: &mut Context) -> Result<(), Stop> {
-        self.input.extend(bytes);
+        self.input.extend(self.transport.decrypt(bytes)?);
+        self.transmit(&[], context);
         loop {
             let (item, size) = match self.decode() {
                 Ok(Some(decoded)) => decoded,
@@ -178,6 +191,10 @@ impl Connection {
         match frame.name {
             "UNKNOWN" => return Ok(()),
             "PING" => return self.send(Item { name: "PONG", ..frame }, context),
+            "HELLO" => {
+                context.scope.set("exporter", &*self.transport.binding(false));
+                context.scope.set("end-point", &*self.transport.binding(true));
+            }
             "SERVES" => {
                 self.served = frame.bytes("types")?.to_vec();
                 self.serves_appends =

@@ -93,7 +93,8 @@ fn records(header: &Item, mut body: Reader<'_>) -> Result<Vec<Item>, String> {
         let record = Item::new("RECORD")
             .with("offset", field("base")? + index)
             .with("time", field("time")?.wrapping_add(delta))
-            .with("epoch", field("epoch")?);
+            .with("epoch", field("epoch")?)
+            .with("remaining", field("span")? - index - 1);
         records.push(match length & TAGGED {
             0 => record.with("key", NONE).with("headers", "").with("payload", content),
             _ => with_tags(record, content).ok_or("key and headers exceed their record (NC-BAT-021)")?,

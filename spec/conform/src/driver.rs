@@ -14,6 +14,15 @@ use crate::value::Value;
 const EVENTS: &[&str] = &["record ", "gap ", "truncated ", "job "];
 const SHOWN_STDERR: usize = 4096;
 
+/// The settings that a driver gets in variables.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Environment<'a> {
+    /// It is empty if the client has none.
+    pub(crate) token: &'a str,
+    pub(crate) tls: bool,
+    pub(crate) tags: bool,
+}
+
 pub(crate) struct Driver {
     child: Child,
     listener: TcpListener,
@@ -32,7 +41,7 @@ impl Driver {
     pub(crate) fn start(
         command: &[String],
         arguments: &[String],
-        token: &str,
+        Environment { token, tls, tags }: Environment<'_>,
         input: &Input,
     ) -> io::Result<Driver> {
         let ([program, own @ ..], [verb, rest @ ..]) = (command, arguments) else {
@@ -42,10 +51,17 @@ impl Driver {
         listener.set_nonblocking(true)?;
         let mut command = Command::new(program);
         command.args(own).arg(verb).arg(listener.local_addr()?.to_string()).args(rest);
-        match token {
-            "" => command.env_remove("NETCHAN_TOKEN"),
-            token => command.env("NETCHAN_TOKEN", token),
-        };
+        for (name, value, is_set) in [
+            ("NETCHAN_TOKEN", token, !token.is_empty()),
+            ("NETCHAN_TLS", "1", tls),
+            ("NETCHAN_TAGS", "1", tags),
+        ] {
+            if is_set {
+                command.env(name, value)
+            } else {
+                command.env_remove(name)
+            };
+        }
 
         let (stdin, mut to_stdin) = io::pipe()?;
         let (sender, lines) = mpsc::channel::<Vec<u8>>();

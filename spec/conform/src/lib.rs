@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `value`, `syntax`, `layouts`, `cases`, `statements` | the embedded data |
 //! | `decode`, `scope` | the peer's bytes to items; expressions to the kit's bytes |
-//! | `transcript`, `input`, `stream`, `connection`, `driver` | the peer's connections and process |
+//! | `transcript`, `input`, `transport`, `stream`, `connection`, `driver` | the peer's connections and process |
 //! | `report`, `steps` | verdicts; the interpreter that arrives at them |
 //! | `seeded` | runs with random faults, which are judged by their outcome |
 #![forbid(unsafe_code)]
@@ -44,12 +44,13 @@ mod steps;
 mod stream;
 mod syntax;
 mod transcript;
+mod transport;
 mod value;
 
 pub use cases::{Case, cases};
 pub use report::{Outcome, Report, Verdict};
 pub use seeded::seeded_cases;
-pub use statements::statement;
+pub use statements::{Level, Role, Statement, statement, statements};
 
 /// The role in which a peer is tested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -144,7 +145,7 @@ impl Options {
     pub fn selects(&self, case: &Case) -> bool {
         let listed = case.listed();
         (self.strict || !case.is_strict)
-            && (case.role.is_none() || !self.seeds.is_empty())
+            && (case.verb.is_none() || !self.seeds.is_empty())
             && (self.only.is_empty() || self.only.iter().any(|part| listed.contains(part)))
     }
 }
@@ -158,9 +159,9 @@ pub fn run(peer: &Peer, options: &Options, mut on_outcome: impl FnMut(&Outcome))
     let selected: Vec<_> =
         scripted.chain(seeded).filter(|(case, _)| fits_peer(case) && options.selects(case)).collect();
     let verbs = OnceLock::new();
-    let judge = |case: &Case, seed| match (case.role, seed, peer) {
-        (Some(role), Some(seed), Peer::Client { command }) => {
-            seeded::run(role, seed, command, verbs.get_or_init(|| seeded::verbs(command, options)), options)
+    let judge = |case: &Case, seed| match (case.verb, seed, peer) {
+        (Some(verb), Some(seed), Peer::Client { command }) => {
+            seeded::run(verb, seed, command, verbs.get_or_init(|| seeded::verbs(command, options)), options)
         }
         _ => steps::run(case, peer, options),
     };

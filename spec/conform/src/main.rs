@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use netchan_conform::{Feature, Options, Peer, Verdict, cases, seeded_cases};
+use netchan_conform::{Feature, Level, Options, Peer, Role, Verdict, cases, seeded_cases, statements};
 
 /// Test an implementation of the netchan protocol against its specification
 #[derive(Parser)]
@@ -64,6 +64,14 @@ enum Command {
     },
     /// List the cases
     List,
+    /// List the statements of the specification that apply to a role
+    Statements {
+        /// The role
+        role: Role,
+        /// List only the statements of this level
+        #[arg(long)]
+        level: Option<Level>,
+    },
 }
 
 fn main() -> ExitCode {
@@ -95,6 +103,17 @@ fn run(arguments: Arguments) -> Result<ExitCode, String> {
         Command::List => {
             for case in cases().iter().chain(seeded_cases()).filter(|case| options.selects(case)) {
                 print(case.listed());
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+        Command::Statements { role, level: wanted } => {
+            for statement in statements() {
+                if let Some(level) =
+                    statement.level(role).filter(|level| wanted.is_none_or(|it| it == *level))
+                {
+                    let text = statement.text.replace('\n', " ");
+                    print(format_args!("{}\t{level}\t{}\t{text}", statement.id, statement.page));
+                }
             }
             return Ok(ExitCode::SUCCESS);
         }

@@ -11,6 +11,11 @@ use crate::syntax::{Arguments, Expression, Named, Relation};
 use crate::value::Value::{Bytes, Number};
 use crate::value::{Item, NONE, Value, hex};
 
+pub(crate) fn hmac(key: &[u8], bytes: &[u8]) -> Result<Vec<u8>, String> {
+    let hmac = Hmac::<Sha256>::new_from_slice(key).map_err(|error| error.to_string())?;
+    Ok(hmac.chain_update(bytes).finalize().into_bytes().to_vec())
+}
+
 #[derive(Default)]
 pub(crate) struct Scope(HashMap<&'static str, Value>);
 
@@ -94,10 +99,7 @@ impl Scope {
                 Ok(found.map(|(_, value)| value.to_vec()).unwrap_or_default())
             }
             ("sha256", [Bytes(bytes)]) => Ok(Sha256::digest(bytes).to_vec()),
-            ("hmac", [Bytes(key), Bytes(bytes)]) => {
-                let hmac = Hmac::<Sha256>::new_from_slice(key).map_err(|error| error.to_string())?;
-                Ok(hmac.chain_update(bytes).finalize().into_bytes().to_vec())
-            }
+            ("hmac", [Bytes(key), Bytes(bytes)]) => hmac(key, bytes),
             ("BATCH", payloads) => self.batch(item, payloads),
             ("RECORD", []) => self.record(item),
             (_, []) if TABLES.messages.number(name).is_ok() => self.message(item),
@@ -157,7 +159,7 @@ impl Scope {
         Ok([self.encode(header.with("header_crc", header_crc))?, body].concat())
     }
 
-    fn record(&self, mut record: Item) -> Result<Vec<u8>, String> {
+    pub(crate) fn record(&self, mut record: Item) -> Result<Vec<u8>, String> {
         let (tagged, content) = if record.has("key") || record.has("headers") {
             (TAGGED, self.take_tags(&mut record)?)
         } else {

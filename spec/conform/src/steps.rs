@@ -7,7 +7,7 @@ use clap::ValueEnum;
 
 use crate::cases::{Case, definition};
 use crate::connection::{Connection, Context};
-use crate::driver::Driver;
+use crate::driver::{Driver, Environment};
 use crate::input::{Input, Source};
 use crate::layouts::{Place, TABLES};
 use crate::report::Verdict;
@@ -179,8 +179,10 @@ impl<'a> Run<'a> {
     fn start(&mut self, arguments: &[Value]) -> Result<(), String> {
         let Peer::Client { command } = self.peer else { return Err("a server has no driver".into()) };
         let arguments = arguments.iter().map(text).collect::<Result<Vec<_>, _>>()?;
+        let (token, tls) =
+            (text(self.context.scope.get("token")?)?, self.context.scope.get("tls")?.is_true());
         let driver =
-            Driver::start(command, &arguments, &text(self.context.scope.get("token")?)?, &self.input);
+            Driver::start(command, &arguments, Environment { token: &token, tls, tags: false }, &self.input);
         self.driver = Some(driver.map_err(|error| format!("cannot start {command:?}: {error}"))?);
         Ok(())
     }

@@ -2,8 +2,9 @@
 
 use fastrand::Rng;
 
+use super::tags::Tags;
 use crate::scope::Scope;
-use crate::value::{Item, Value};
+use crate::value::Item;
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -61,12 +62,12 @@ impl Log {
         self.records.extend(payloads.into_iter().map(|payload| Record { payload, epoch, base }));
     }
 
-    /// Loses the seal and some batches of the current epoch, and begins the next one.
+    /// Loses the seal and some batches, also of earlier epochs, and begins the next epoch.
     pub(super) fn roll_back(&mut self, random: &mut Rng) {
-        let chosen = self.records.get(self.records.len().saturating_sub(random.usize(..12)));
+        let last = &self.records[self.records.len().saturating_sub(random.usize(..12))..];
         let kept = self.first.max(self.first_recent);
-        let chosen = chosen.filter(|record| record.epoch == self.epoch() && record.base >= kept);
-        let end = chosen.map_or(self.end(), |record| record.base);
+        let end = last.iter().map(|record| record.base).find(|base| *base >= kept).unwrap_or(self.end());
+        self.epoch_ends.iter_mut().for_each(|epoch_end| *epoch_end = end.min(*epoch_end));
         self.rolled_back.extend((end..).zip(self.records.drain(end as usize..).map(|record| record.payload)));
         self.epoch_ends.push(end);
         self.is_sealed = false;
@@ -91,8 +92,14 @@ impl Log {
     pub(super) fn batch(&self, offset: u64, scope: &Scope) -> Result<(Vec<u8>, u64), String> {
         let Record { base, epoch, .. } = self.records[offset as usize];
         let records = self.records[base as usize..].iter().take_while(|record| record.base == base);
-        let payloads: Vec<Value> = records.map(|record| record.payload.as_str().into()).collect();
+        let has_producer = base % 2;
+        let (mut body, mut count) = (vec![0x77; 24 * has_producer as usize], 0);
+        for record in records {
+            body.extend(scope.record(Tags::item("RECORD", &record.payload).with("delta", count))?);
+            count += 1;
+        }
         let header = Item::new("BATCH").with("seed", &self.id[..]).with("base", base).with("epoch", epoch);
-        Ok((scope.batch(header, &payloads)?, base + payloads.len() as u64))
+        let header = header.with("attributes", has_producer).with("count", count).with("body", &*body);
+        Ok((scope.batch(header, &[])?, base + count))
     }
 }

@@ -3,12 +3,14 @@
 //! | modules, lowest first | contents |
 //! |---|---|
 //! | `link`, `network` | one connection; the delays and cuts of all connections |
-//! | `model` | the interface between a role and the schedule |
-//! | `log`, `deliveries` | a channel that is received; the driver's reports about it |
+//! | `crossing`, `model` | the faults and states of each verb; the interface between a role and the schedule |
+//! | `tags`, `log`, `deliveries` | keys and headers; a channel that is received; the driver's reports about it |
+//! | `told` | what a publisher has been told |
 //! | `publishing`, `calling`, `receiving`, `working` | the server and the judgement for each role |
-//! | `schedule` | the order of input and faults |
+//! | `run`, `schedule` | the steps with one driver; their order for a seed |
 
 mod calling;
+mod crossing;
 mod deliveries;
 mod link;
 mod log;
@@ -16,19 +18,25 @@ mod model;
 mod network;
 mod publishing;
 mod receiving;
+mod run;
 mod schedule;
+mod tags;
+mod told;
 mod working;
 
 use std::sync::LazyLock;
 use std::time::Instant;
 
+use clap::ValueEnum;
+
 use self::calling::Calling;
+use self::crossing::Crossing;
 use self::model::{Model, World};
 use self::publishing::Publishing;
 use self::receiving::Receiving;
 use self::working::Working;
 use crate::Profile::{Publisher, Receiver, Worker};
-use crate::driver::Driver;
+use crate::driver::{Driver, Environment};
 use crate::input::Input;
 use crate::transcript::Transcript;
 use crate::{Case, Feature, Options, Profile, Stop, Verdict};
@@ -37,34 +45,35 @@ type NewModel = fn(&'static str, &mut World<'_>) -> Box<dyn Model>;
 
 /// The driver's verb in a seeded case, and the server that goes with it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Role {
-    verb: &'static str,
+pub(crate) struct Verb {
+    name: &'static str,
     model: NewModel,
+    crossing: &'static Crossing,
 }
 
-const ROLES: [(Profile, &str, &str, NewModel); 9] = [
-    (Receiver, "NC-MIN-003", "receive", Receiving::channel),
-    (Receiver, "NC-PAT-016", "watch", Receiving::pattern),
-    (Receiver, "NC-CUR-013", "consume", Receiving::channel),
-    (Receiver, "NC-PAT-027", "collect", Receiving::pattern),
-    (Publisher, "NC-MIN-004", "publish", Publishing::boxed),
-    (Publisher, "NC-APP-032", "append", Publishing::boxed),
-    (Publisher, "NC-WRK-056", "call", Calling::boxed),
-    (Worker, "NC-WRK-039", "work", Working::boxed),
-    (Worker, "NC-WRK-016", "serve", Working::boxed),
+const VERBS: [(Profile, &str, &str, NewModel, &Crossing); 9] = [
+    (Receiver, "NC-MIN-003", "receive", Receiving::channel, &Crossing::RECEIVE),
+    (Receiver, "NC-PAT-016", "watch", Receiving::pattern, &Crossing::WATCH),
+    (Receiver, "NC-CUR-013", "consume", Receiving::channel, &Crossing::CURSOR),
+    (Receiver, "NC-PAT-027", "collect", Receiving::pattern, &Crossing::CURSOR),
+    (Publisher, "NC-MIN-004", "publish", Publishing::boxed, &Crossing::PUBLISH),
+    (Publisher, "NC-APP-032", "append", Publishing::boxed, &Crossing::APPEND),
+    (Publisher, "NC-WRK-056", "call", Calling::boxed, &Crossing::CALL),
+    (Worker, "NC-WRK-039", "work", Working::boxed, &Crossing::WORK),
+    (Worker, "NC-WRK-016", "serve", Working::boxed, &Crossing::SERVE),
 ];
 
 /// The cases that run once for each of the [seeds](Options::seeds). They are not among [`cases`](crate::cases).
 pub fn seeded_cases() -> &'static [Case] {
-    static CASES: LazyLock<[Case; ROLES.len()]> = LazyLock::new(|| {
-        ROLES.map(|(profile, statement, verb, model)| Case {
+    static CASES: LazyLock<[Case; VERBS.len()]> = LazyLock::new(|| {
+        VERBS.map(|(profile, statement, name, model, crossing)| Case {
             profile,
             statement,
-            title: format!("{verb} with faults"),
+            title: format!("{name} with faults"),
             is_negative: false,
             is_strict: false,
             steps: Vec::new(),
-            role: Some(Role { verb, model }),
+            verb: Some(Verb { name, model, crossing }),
         })
     });
     &*CASES
@@ -73,11 +82,12 @@ pub fn seeded_cases() -> &'static [Case] {
 /// Asks the driver for the verbs of its seeded runs. A driver that does not know the question may exit, connect or hang.
 pub(crate) fn verbs(command: &[String], options: &Options) -> Result<Vec<String>, Stop> {
     let (mut input, began) = (Input::new(), Instant::now());
-    let mut driver = Driver::start(command, &["verbs".into(), model::CHANNEL.into()], "", &input)
-        .map_err(|error| format!("cannot start {command:?}: {error}"))?;
+    let mut driver =
+        Driver::start(command, &["verbs".into(), model::CHANNEL.into()], Environment::default(), &input)
+            .map_err(|error| format!("cannot start {command:?}: {error}"))?;
     driver.events = &["verbs "];
     while driver.status()?.is_none() && driver.accept()?.is_none() && began.elapsed() < options.timeout {
-        if let Some((source, bytes)) = input.next(schedule::POLL)? {
+        if let Some((source, bytes)) = input.next(run::POLL)? {
             driver.on_output(source, &bytes, &mut Transcript::default());
         }
         if let Some(line) = driver.lines.pop_front() {
@@ -88,13 +98,13 @@ pub(crate) fn verbs(command: &[String], options: &Options) -> Result<Vec<String>
 }
 
 pub(crate) fn run(
-    role: Role,
+    seeded: Verb,
     seed: u64,
     command: &[String],
     verbs: &Result<Vec<String>, Stop>,
     options: &Options,
 ) -> Verdict {
-    let verb = role.verb;
+    let verb = seeded.name;
     match verbs {
         Err(stop) => Verdict::Failed { reason: stop.to_string(), details: String::new() },
         Ok(verbs) if !verbs.iter().any(|known| known == verb) => {
@@ -103,13 +113,18 @@ pub(crate) fn run(
         Ok(_) if matches!(verb, "publish" | "append") && options.without.contains(&Feature::Resending) => {
             Verdict::Skipped { reason: "--without resending".into() }
         }
-        Ok(_) => match schedule::run(role, seed, command, options) {
-            Ok(()) => Verdict::Passed,
-            Err((stop, events)) => Verdict::Failed {
-                reason: format!("seed {seed}: {stop}"),
-                details: format!("run it again: {}\n\n{events}", command_line(verb, seed, command, options)),
-            },
-        },
+        Ok(verbs) => {
+            match schedule::run(seeded, seed, command, verbs.iter().any(|word| word == "tags"), options) {
+                Ok(()) => Verdict::Passed,
+                Err((reason, events)) => Verdict::Failed {
+                    reason: format!("seed {seed}: {reason}"),
+                    details: format!(
+                        "run it again: {}\n\n{events}",
+                        command_line(verb, seed, command, options)
+                    ),
+                },
+            }
+        }
     }
 }
 
@@ -118,8 +133,8 @@ fn command_line(verb: &str, seed: u64, command: &[String], options: &Options) ->
     if options.strict {
         line += " --strict";
     }
-    if options.without.contains(&Feature::StartKinds) {
-        line += " --without start-kinds";
+    for feature in options.without.iter().filter_map(ValueEnum::to_possible_value) {
+        line += &format!(" --without {}", feature.get_name());
     }
     let words: Vec<_> = command.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
     format!("{line} --timeout {} -- {}", options.timeout.as_secs().max(1), words.join(" "))

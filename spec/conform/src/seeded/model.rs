@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 
+use super::crossing::Fault;
 use super::network::{Network, StreamId};
 use crate::Options;
 use crate::value::{Item, Value};
@@ -32,14 +33,27 @@ pub(super) trait Model {
         false
     }
 
-    /// Changes what can change while the server is down.
-    fn restart(&mut self, _: &mut World<'_>) {}
+    /// Arranges that the next connection has this frame, if it would not come by itself.
+    fn prepare(&mut self, _frame: &str, _: &mut World<'_>) {}
+
+    /// Has a fault while the client is not connected. Every correct client survives [`Fault::Rollback`].
+    fn suffer(&mut self, _: Fault, _: &mut World<'_>) {}
 
     /// Adds the last work, and ends the input.
     fn finish(&mut self, world: &mut World<'_>);
 
     /// Handles an item of the client. Returns false if the role has no use for it.
     fn on_item(&mut self, id: StreamId, item: &Item, world: &mut World<'_>) -> Result<bool, String>;
+
+    /// Learns that the client may have read this frame.
+    fn on_delivered(&mut self, _: &Item) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Learns that the client has read this frame.
+    fn on_confirmed(&mut self, _: &Item) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Sends what is due.
     fn advance(&mut self, world: &mut World<'_>) -> Result<(), String>;
@@ -80,6 +94,9 @@ pub(super) struct World<'a> {
     /// The server puts off its syncs, and gives little credit.
     pub(super) is_slow: bool,
     pub(super) wants_large_payload: bool,
+    pub(super) asks_for_tls: bool,
+    /// The driver's lines have keys and headers.
+    pub(super) shows_tags: bool,
     payloads: usize,
     large_payloads: usize,
 }
@@ -93,6 +110,8 @@ impl World<'_> {
             lines: Vec::new(),
             is_slow: false,
             wants_large_payload: false,
+            asks_for_tls: false,
+            shows_tags: false,
             payloads: 0,
             large_payloads: 0,
         }

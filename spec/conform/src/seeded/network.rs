@@ -23,8 +23,35 @@ pub(super) struct StreamId {
     number: u64,
 }
 
+/// The point at which the schedule wants to end a connection.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Aim {
+    Nothing,
+    /// After a frame or item with this name, once so many of them have passed.
+    After {
+        frame: &'static str,
+        skips: usize,
+    },
+    /// Nothing passes any more.
+    Reached,
+}
+
+impl Aim {
+    pub(super) fn is_reached_by(&mut self, name: &str) -> bool {
+        match self {
+            Aim::After { frame, skips: 0 } if *frame == name => *self = Aim::Reached,
+            Aim::After { frame, skips } if *frame == name => *skips -= 1,
+            _ => {}
+        }
+        *self == Aim::Reached
+    }
+}
+
 pub(super) struct Network {
     pub(super) context: Context,
+    /// It is empty if the server requires none.
+    pub(super) token: String,
+    pub(super) aim: Aim,
     pub(super) range_size: usize,
     links: Vec<Link>,
     pub(super) incoming: VecDeque<(StreamId, Item)>,
@@ -38,8 +65,8 @@ impl Network {
             context.scope.set(id, "netchan-conform.");
         }
         context.scope.set("time", TIME);
-        let (incoming, outgoing) = Default::default();
-        Network { context, range_size: MAX_RANGE, links: Vec::new(), incoming, outgoing }
+        let (token, links, incoming, outgoing) = Default::default();
+        Network { context, token, aim: Aim::Nothing, range_size: MAX_RANGE, links, incoming, outgoing }
     }
 
     pub(super) fn note(&mut self, event: impl Into<String>) {
@@ -47,17 +74,18 @@ impl Network {
     }
 
     pub(super) fn add(&mut self, socket: TcpStream, input: &Input) -> io::Result<()> {
-        self.links.push(Link::new(socket.try_clone()?)?);
+        self.links.push(Link::new(self.links.len(), socket.try_clone()?, &self.token)?);
         input.add(Source::Connection(self.links.len() - 1), socket)
     }
 
-    pub(super) fn on_bytes(&mut self, link: usize, bytes: &[u8]) -> Result<(), String> {
+    /// Returns the kit's frames that the client has now shown to have read.
+    pub(super) fn on_bytes(&mut self, link: usize, bytes: &[u8]) -> Result<Vec<Item>, String> {
         if bytes.is_empty() {
             self.links[link].close();
         }
-        let items = self.links[link].on_bytes(bytes, &mut self.context)?;
+        let items = self.links[link].on_bytes(bytes, &mut self.aim, &mut self.context)?;
         self.incoming.extend(items.into_iter().map(|(number, item)| (StreamId { link, number }, item)));
-        Ok(())
+        Ok(std::mem::take(&mut self.links[link].confirmed))
     }
 
     pub(super) fn has_stream(&self) -> bool {
@@ -110,19 +138,31 @@ impl Network {
 
     /// Takes the first queued item of the client, and returns it unless its stream has ended.
     pub(super) fn receive(&mut self) -> Option<(StreamId, Item)> {
+        if self.aim == Aim::Reached {
+            return None;
+        }
         let (id, item) = self.incoming.pop_front()?;
         self.stream(id)?;
+        self.aim.is_reached_by(item.name);
         self.note(format!("{} peer: {}", id.link + 1, TABLES.describe(&item)));
         Some((id, item))
     }
 
-    /// Writes so many of the queued frames.
-    pub(super) fn deliver(&mut self, count: usize) -> Result<(), String> {
-        for (id, frame) in self.outgoing.drain(..count) {
-            self.context.transcript.add(format!("{} kit:  {}", id.link + 1, TABLES.describe(&frame)), &[]);
-            self.links[id.link].send(frame, &self.context)?;
+    /// Writes so many of the queued frames, or those up to the aim, and returns them.
+    pub(super) fn deliver(&mut self, count: usize) -> Result<Vec<Item>, String> {
+        let mut delivered = Vec::new();
+        while delivered.len() < count
+            && let Some((id, frame)) = self.outgoing.pop_front()
+        {
+            self.note(format!("{} kit:  {}", id.link + 1, TABLES.describe(&frame)));
+            self.links[id.link].send(frame.clone(), &self.context)?;
+            let is_last = self.aim.is_reached_by(frame.name);
+            delivered.push(frame);
+            if is_last {
+                break;
+            }
         }
-        Ok(())
+        Ok(delivered)
     }
 
     /// Returns true once the client is known to have read all that was delivered.
@@ -130,14 +170,19 @@ impl Network {
         self.links.iter_mut().try_fold(true, |all, link| Ok(link.confirm(&self.context)? && all))
     }
 
-    /// Ends all connections, with GOING_AWAY or anywhere in a frame, and loses what is queued.
+    /// Ends all connections, after GOING_AWAY or anywhere in a frame, and loses what is queued.
     pub(super) fn cut(&mut self, random: &mut Rng) -> Result<(), String> {
         if random.u8(..4) == 0 {
             self.note("the server stops with GOING_AWAY");
             let error =
                 Item::new("ERROR").with("code", TABLES.codes.number("GOING_AWAY")?).with("retryable", 1);
-            for link in self.links.iter_mut().filter(|link| !link.streams.is_empty()) {
-                link.send(error.clone(), &self.context)?;
+            let is_for_streams = random.bool();
+            for link in self.links.iter_mut() {
+                let Some(&last) = link.streams.keys().next_back() else { continue };
+                link.send(
+                    error.clone().with("stream", if is_for_streams { last } else { 0 }),
+                    &self.context,
+                )?;
             }
         } else if let Some((id, frame)) = self.outgoing.front() {
             let mut bytes = self.context.scope.frame(frame.clone())?;

@@ -4,8 +4,11 @@ use std::collections::VecDeque;
 use std::mem;
 use std::ops::Range;
 
+use super::crossing::Fault;
 use super::model::{CHANNEL, Model, World, ensure_next, number, shown, text, unexpected};
 use super::network::StreamId;
+use super::tags::Tags;
+use super::told::Told;
 use crate::value::{Item, NONE};
 
 const SYNC: u64 = 0;
@@ -24,15 +27,20 @@ pub(super) struct Publishing {
     stored: Vec<Stored>,
     /// The number of stored records that survive a power failure.
     durable: usize,
-    /// The highest number of records that the client could take for acknowledged.
-    acknowledged: usize,
+    /// The most and the least that the client can know.
+    delivered: Told,
+    confirmed: Told,
     /// The channel's next offset, which other writers raise too.
     end: u64,
     epoch: u64,
     known_from: u64,
     note: Vec<u8>,
     conflicts: Vec<u64>,
+    /// The fault that the client may be unable to survive.
     mishap: Option<Mishap>,
+    /// The server has shown the client a reason to end with an error.
+    may_fail: bool,
+    has_ended_input: bool,
     stream: Option<StreamId>,
     producer: Vec<u8>,
     /// The last APPEND, and those of its records that have arrived.
@@ -47,6 +55,7 @@ struct Stored {
     offset: u64,
     /// The number of records in its append, or 0.
     append_size: usize,
+    ends_batch: bool,
 }
 
 /// A line that the driver owes. The numbers are indices of given payloads.
@@ -56,18 +65,64 @@ enum Report {
     Flushed { end: usize },
 }
 
-/// An event after which the client may be unable to store its input, and then has to say so.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 enum Mishap {
     Forgotten,
     Sealed,
-    Restored,
+    /// The channel was created again after the client may have learnt of it. With `is_known`, it has.
+    NewLog {
+        is_known: bool,
+    },
+    /// Records are gone that the client may have dropped. With `is_owed`, it has to notice that.
+    Loss {
+        is_owed: bool,
+    },
 }
 
 impl Publishing {
     pub(super) fn boxed(verb: &'static str, world: &mut World<'_>) -> Box<dyn Model> {
         let (has_commands, durability) = (verb == "append", world.random.u64(..3));
-        Box::new(Publishing { has_commands, durability, end: 2, epoch: 1, ..Publishing::default() })
+        let known_from = world.random.u64(..3);
+        Box::new(Publishing {
+            has_commands,
+            durability,
+            known_from,
+            end: 2,
+            epoch: 1,
+            ..Publishing::default()
+        })
+    }
+
+    fn give(&mut self, payload: String, world: &mut World<'_>) {
+        let mut words = vec![if self.has_commands { format!("send {payload}") } else { payload.clone() }];
+        if world.shows_tags {
+            words.extend(Tags::of(&payload).words());
+        }
+        world.lines.push(words.join(" "));
+        self.given.push(payload);
+    }
+
+    /// The number of records that the client need not keep any more (NC-MIN-005).
+    fn droppable(&self, world: &World<'_>) -> usize {
+        let keeps_written = world.options.strict && !self.has_ended_input;
+        (if keeps_written { self.delivered.durable } else { self.delivered.written }) as usize
+    }
+
+    /// Returns true if the next PUBLISH_OPENED leaves a correct client unable to go on.
+    fn is_hopeless(&self) -> bool {
+        match self.mishap {
+            Some(Mishap::Forgotten) => {
+                let has_doubts =
+                    self.delivered.has_opened && self.confirmed.durable < self.given.len() as u64;
+                // A client that keeps whole batches cannot send only the rest of one (NC-PUB-057).
+                let splits_batch = self.stored.last().is_some_and(|record| !record.ends_batch);
+                has_doubts
+                    && self.next_sequence() == 0
+                    && (self.known_from > self.confirmed.floor || splits_batch)
+            }
+            Some(Mishap::NewLog { .. } | Mishap::Loss { .. }) => true,
+            Some(Mishap::Sealed) | None => false,
+        }
     }
 
     fn feed_append(&mut self, world: &mut World<'_>) {
@@ -103,6 +158,7 @@ impl Publishing {
         (self.stream, self.producer) = (Some(id), item.bytes("producer")?.to_vec());
         (self.append, self.unacknowledged) = Default::default();
         self.sync(id, world);
+        self.may_fail |= self.is_hopeless();
         let known = Item::new("KNOWN").with("from", self.known_from).with("end", self.end);
         let opened = Item::new("PUBLISH_OPENED")
             .with("epoch", self.epoch)
@@ -116,7 +172,7 @@ impl Publishing {
     }
 
     fn on_record(&mut self, id: StreamId, record: &Item, world: &mut World<'_>) -> Result<(), String> {
-        let Some((append, mut records)) = self.append.take() else { return self.store(record, 0) };
+        let Some((append, mut records)) = self.append.take() else { return self.store(record, 0, world) };
         records.push(record.clone());
         if (records.len() as u64) < append.number("count")? {
             self.append = Some((append, records));
@@ -133,20 +189,25 @@ impl Publishing {
             }
             self.end = condition.min(CONDITION_STEP * self.given.len() as u64);
         }
-        records.iter().try_for_each(|record| self.store(record, records.len()))?;
+        records.iter().try_for_each(|record| self.store(record, records.len(), world))?;
         self.sync(id, world);
         Ok(())
     }
 
-    fn store(&mut self, record: &Item, append_size: usize) -> Result<(), String> {
+    fn store(&mut self, record: &Item, append_size: usize, world: &World<'_>) -> Result<(), String> {
         let (sequence, mut offset) = (record.number("offset")?, NONE);
         if sequence >= self.next_sequence() {
-            // After a restore, a client may go on behind the hole if it reports the loss (NC-MIN-004).
-            if self.mishap != Some(Mishap::Restored) {
-                ensure_next(&self.given, self.stored.len(), &text(record, "payload")?)?;
+            let payload = text(record, "payload")?;
+            // A client may go on behind the hole if it reports the loss (NC-PUB-056).
+            if !matches!(self.mishap, Some(Mishap::Loss { .. })) {
+                ensure_next(&self.given, self.stored.len(), &payload)?;
+            }
+            if world.shows_tags {
+                Tags::check(&payload, record)?;
             }
             (offset, self.end) = (self.end, self.end + 1);
-            self.stored.push(Stored { producer: self.producer.clone(), sequence, offset, append_size });
+            let (producer, ends_batch) = (self.producer.clone(), record.number("remaining")? == 0);
+            self.stored.push(Stored { producer, sequence, offset, append_size, ends_batch });
         }
         self.unacknowledged.iter_mut().for_each(|records| records.push((sequence, offset)));
         Ok(())
@@ -163,7 +224,6 @@ impl Publishing {
         if level == WRITTEN && self.durability == SYNC {
             return;
         }
-        self.acknowledged = self.acknowledged.max(self.stored.len());
         let runs = records.chunk_by(|(_, offset), (_, next)| offset.saturating_add(1) == *next);
         let most = world.random.usize(1..12);
         for run in runs.flat_map(|run| run.chunks(most)) {
@@ -184,8 +244,7 @@ impl Model for Publishing {
     fn feed(&mut self, world: &mut World<'_>) {
         self.end += world.random.u64(..2);
         for payload in world.payloads(if self.has_commands { 3 } else { 8 }) {
-            world.lines.push(if self.has_commands { format!("send {payload}") } else { payload.clone() });
-            self.given.push(payload);
+            self.give(payload, world);
         }
         if self.has_commands && world.one_in(4) {
             world.lines.push("flush".into());
@@ -197,43 +256,73 @@ impl Model for Publishing {
 
     fn flood(&mut self, world: &mut World<'_>) -> bool {
         if !self.has_commands {
-            world.lines = world.bulk(10 << 20);
-            self.given.extend(world.lines.clone());
+            world.bulk(10 << 20).into_iter().for_each(|payload| self.give(payload, world));
         }
         !self.has_commands
     }
 
-    fn restart(&mut self, world: &mut World<'_>) {
-        if world.one_in(2) && (world.options.strict || self.durability == SYNC) {
-            self.roll_back(world.random.usize(self.durable..=self.stored.len()), world);
+    fn prepare(&mut self, _: &str, world: &mut World<'_>) {
+        self.end += world.random.u64(..40);
+    }
+
+    fn suffer(&mut self, fault: Fault, world: &mut World<'_>) {
+        let (stored, droppable) = (self.stored.len(), self.droppable(world));
+        match fault {
+            Fault::Rollback => {
+                let safe = self.durable.max(droppable).min(stored);
+                self.roll_back(world.random.usize(safe..=stored), world);
+            }
+            Fault::Restore => {
+                let kept = if world.one_in(3) { 0 } else { world.random.usize(..stored.max(1)) };
+                self.roll_back(kept, world);
+                let is_owed = !self.has_ended_input || droppable < self.given.len();
+                self.mishap = (kept < droppable).then_some(Mishap::Loss { is_owed });
+            }
+            Fault::NewLog => {
+                world.network.context.scope.set("log", &world.random.u128(1..).to_le_bytes()[..]);
+                let is_known = self.confirmed.has_opened || stored > 0;
+                self.mishap = self.delivered.has_opened.then_some(Mishap::NewLog { is_known });
+                self.stored.iter_mut().for_each(|record| record.producer.clear());
+            }
+            Fault::Forgotten => {
+                // The records of the producers that took its place may have come before the client's last stream, or after it.
+                let after_last = self.stored.last().map_or(1, |record| record.offset + 1);
+                let others = if world.one_in(2) { 0 } else { world.random.u64(1..40) };
+                self.known_from = after_last.max(self.known_from) + others;
+                self.end = self.end.max(self.known_from) + world.random.u64(..40);
+                self.mishap = Some(Mishap::Forgotten);
+            }
+            Fault::Seal => self.mishap = Some(Mishap::Sealed),
+            Fault::Cut | Fault::Retention => {}
         }
     }
 
     fn finish(&mut self, world: &mut World<'_>) {
         self.feed(world);
-        if world.network.has_stream() {
-            return;
-        }
-        self.mishap = Some(match world.random.u8(..5) {
-            0 | 1 => {
-                self.known_from = self.stored.last().map_or(0, |record| record.offset + 1);
-                Mishap::Forgotten
-            }
-            2 => Mishap::Sealed,
-            3 if !self.has_commands => {
-                self.roll_back(world.random.usize(..=self.stored.len()), world);
-                Mishap::Restored
-            }
-            _ => return,
-        });
-        self.mishap.inspect(|mishap| world.network.note(format!("the last fault is: {mishap:?}")));
+        self.has_ended_input = true;
+    }
+
+    fn on_delivered(&mut self, frame: &Item) -> Result<(), String> {
+        self.delivered.add(frame)
+    }
+
+    fn on_confirmed(&mut self, frame: &Item) -> Result<(), String> {
+        self.confirmed.add(frame)
     }
 
     fn on_item(&mut self, id: StreamId, item: &Item, world: &mut World<'_>) -> Result<bool, String> {
         match item.name {
             "PUBLISH_OPEN" if Some(id) > self.stream => self.open(id, item, world)?,
             _ if Some(id) != self.stream => return Ok(false),
-            "RECORD" if self.mishap == Some(Mishap::Sealed) => world.network.refuse(id, "SEALED")?,
+            "RECORD" if self.mishap == Some(Mishap::Sealed) => {
+                self.may_fail = true;
+                world.network.refuse(id, "SEALED")?;
+            }
+            "RECORD" if self.mishap == Some(Mishap::NewLog { is_known: true }) => {
+                return Err(
+                    "wrong: the publisher went on in another log without an error (NC-PUB-058)".into()
+                );
+            }
             "RECORD" => self.on_record(id, item, world)?,
             "APPEND" => self.append = Some((item.clone(), Vec::new())),
             "PUBLISH_NOTE" => {
@@ -241,6 +330,9 @@ impl Model for Publishing {
                 self.note = item.bytes("note")?.to_vec();
             }
             "PUBLISH_CLOSE" => {
+                if let Some(Mishap::Loss { is_owed }) = &mut self.mishap {
+                    *is_owed = true;
+                }
                 self.sync(id, world);
                 world.network.send(id, Item::new("END").with("why", 2));
             }
@@ -265,7 +357,7 @@ impl Model for Publishing {
             (Some(Report::Flushed { end }), ["flushed"]) => {
                 let last = shown(&self.given[end - 1]);
                 ensure!(
-                    end <= self.acknowledged,
+                    end as u64 <= self.delivered.written,
                     "lost: {last} was reported as flushed, but is not safe yet"
                 );
             }
@@ -297,7 +389,8 @@ impl Model for Publishing {
     fn missing(&self) -> Option<String> {
         let (stored, given, reports) = (self.stored.len(), self.given.len(), self.reports.len());
         match self.given.get(stored) {
-            Some(_) if self.mishap == Some(Mishap::Restored) => {
+            Some(_) if self.mishap == Some(Mishap::Loss { is_owed: false }) => None,
+            Some(_) if self.mishap == Some(Mishap::Loss { is_owed: true }) => {
                 Some(format!("{} records that a restore has removed", given - stored))
             }
             Some(first) => Some(format!("{} records from {} on", given - stored, shown(first))),
@@ -306,6 +399,6 @@ impl Model for Publishing {
     }
 
     fn may_fail(&self) -> bool {
-        self.mishap.is_some()
+        self.may_fail
     }
 }

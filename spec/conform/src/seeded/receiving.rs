@@ -1,5 +1,6 @@
 //! The server for `receive`, `watch`, `consume` and `collect`: channels that grow, shrink, come and go.
 
+use super::crossing::Fault;
 use super::deliveries::Deliveries;
 use super::log::Log;
 use super::model::{CHANNEL, Model, World, number, text, unexpected};
@@ -27,6 +28,15 @@ pub(super) struct Receiving {
     /// The stream of WATCH, and the number of logs that it has passed.
     watch: Option<(StreamId, usize)>,
     generation: u64,
+    /// The channel does not exist for a client that waits for it.
+    is_absent: bool,
+    /// The client has read WAITING, so all records are new to it.
+    has_waited: bool,
+    /// The client has read OPENED.
+    has_position: bool,
+    /// It had a position when the channel was created again, so it must not go on there.
+    must_stop: bool,
+    was_refused: bool,
 }
 
 struct Reader {
@@ -49,13 +59,21 @@ impl Receiving {
     fn with_logs(mut self, count: usize, world: &mut World<'_>) -> Box<dyn Model> {
         let is_latest = world.one_in(2) && !world.options.without.contains(&Feature::StartKinds);
         self.start = if is_latest { "latest" } else { "earliest" };
-        for index in 0..count {
-            self.create(format!("conform/{index}"), world);
-            let (log, deliveries) = &mut self.logs[index];
-            log.first_recent = log.end();
-            deliveries.next = if is_latest { log.end() } else { 0 };
-        }
+        (0..count).for_each(|index| self.create_before_start(format!("conform/{index}"), world));
         Box::new(self)
+    }
+
+    fn create_before_start(&mut self, name: String, world: &mut World<'_>) {
+        self.create(name, world);
+        if let Some((log, deliveries)) = self.logs.last_mut() {
+            log.first_recent = log.end();
+            deliveries.next = if self.start == "latest" { log.end() } else { 0 };
+        }
+    }
+
+    /// Retention could otherwise move the client's start, or give a gap that belongs to either of two logs.
+    fn may_trim(&self) -> bool {
+        self.has_position && (self.is_pattern || self.logs.len() == 1)
     }
 
     fn create(&mut self, name: String, world: &mut World<'_>) {
@@ -68,6 +86,11 @@ impl Receiving {
 
     fn on_request(&mut self, id: StreamId, request: &Item, network: &mut Network) -> Result<(), String> {
         let name = text(request, "name")?;
+        self.is_absent &= request.number("flags") == Ok(1);
+        if self.is_absent {
+            network.send(id, Item::new("WAITING"));
+            return Ok(());
+        }
         let Some(index) = self.logs.iter().position(|(log, _)| log.name == name && !log.is_deleted) else {
             return network.refuse(id, "NO_CHANNEL");
         };
@@ -78,7 +101,10 @@ impl Receiving {
                 log.cursor = Some((position.number("epoch")?, position.number("offset")?));
                 network.send(id, cursor_reply(log, request.number("generation")?, network)?);
             }
-            (_, Err(code)) => network.refuse(id, code)?,
+            (_, Err(code)) => {
+                self.was_refused |= code == "OTHER_LOG" && !self.is_pattern && index > 0;
+                network.refuse(id, code)?;
+            }
             ("CURSOR_TAKE", Ok((_, offset))) => {
                 log.cursor = log.cursor.or(Some((log.epoch_before(offset), offset)));
                 self.generation += 1;
@@ -171,6 +197,10 @@ impl Model for Receiving {
     }
 
     fn feed(&mut self, world: &mut World<'_>) {
+        if self.is_absent || (self.start == "latest" && !self.has_position && !self.has_waited) {
+            return;
+        }
+        let may_trim = self.may_trim();
         if self.is_pattern && self.logs.len() < MAX_LOGS && world.one_in(4) {
             let replaces = !self.has_cursor && world.one_in(2);
             self.create(
@@ -179,7 +209,8 @@ impl Model for Receiving {
             );
         }
         for _ in 0..world.random.usize(1..=3) {
-            let index = world.random.usize(..self.logs.len());
+            let index =
+                if self.is_pattern { world.random.usize(..self.logs.len()) } else { self.logs.len() - 1 };
             let (log, _) = &mut self.logs[index];
             if log.is_sealed || log.is_deleted {
                 continue;
@@ -188,7 +219,7 @@ impl Model for Receiving {
             log.is_sealed = self.is_pattern && world.one_in(15);
             if log.name == TRANSIENT {
                 log.is_deleted = !self.has_cursor && world.one_in(8);
-            } else if world.one_in(12) {
+            } else if world.one_in(12) && may_trim {
                 log.first = log.first.max(log.end().saturating_sub(world.random.u64(..6)));
             }
         }
@@ -202,18 +233,58 @@ impl Model for Receiving {
         true
     }
 
-    fn restart(&mut self, world: &mut World<'_>) {
-        for (log, _) in self.logs.iter_mut().filter(|(log, _)| log.name != TRANSIENT) {
-            if !self.has_cursor && world.one_in(2) {
-                log.roll_back(&mut world.random);
-                world.network.note(format!("{} begins epoch {} at {}", log.name, log.epoch(), log.end()));
+    fn prepare(&mut self, frame: &str, world: &mut World<'_>) {
+        match frame {
+            "WAITING" => {
+                self.logs = vec![(Log::new(CHANNEL.into(), &mut world.random), Deliveries::default())];
+                self.is_absent = true;
+                if !world.options.without.contains(&Feature::StartKinds) {
+                    self.start = "latest";
+                }
             }
+            "TRUNCATED" => self.suffer(Fault::Rollback, world),
+            "GAP" => self.suffer(Fault::Retention, world),
+            _ => {}
+        }
+    }
+
+    fn suffer(&mut self, fault: Fault, world: &mut World<'_>) {
+        match fault {
+            _ if std::mem::take(&mut self.is_absent) => {}
+            Fault::Rollback if !self.has_cursor => {
+                for (log, _) in self.logs.iter_mut().filter(|(log, _)| log.name != TRANSIENT) {
+                    log.roll_back(&mut world.random);
+                    world.network.note(format!("{} begins epoch {} at {}", log.name, log.epoch(), log.end()));
+                }
+            }
+            Fault::Retention if self.may_trim() && !self.logs[0].0.is_sealed => {
+                let (log, _) = &mut self.logs[0];
+                (0..2).for_each(|_| log.append(world.payloads(4)));
+                log.first = log.end() - world.random.u64(..2);
+            }
+            Fault::NewLog if self.is_pattern => self.create(TRANSIENT.into(), world),
+            Fault::NewLog => {
+                self.must_stop = self.has_position;
+                self.create_before_start(CHANNEL.into(), world);
+            }
+            _ => {}
+        }
+        if !world.one_in(3) {
+            self.feed(world);
         }
     }
 
     fn finish(&mut self, world: &mut World<'_>) {
         self.feed(world);
-        self.logs[0].0.is_sealed = true;
+        for (log, _) in self.logs.iter_mut().filter(|(log, _)| log.name == CHANNEL) {
+            log.is_sealed = true;
+        }
+    }
+
+    fn on_confirmed(&mut self, frame: &Item) -> Result<(), String> {
+        self.has_waited |= frame.name == "WAITING";
+        self.has_position |= frame.name == "OPENED";
+        Ok(())
     }
 
     fn on_item(&mut self, id: StreamId, item: &Item, world: &mut World<'_>) -> Result<bool, String> {
@@ -253,8 +324,13 @@ impl Model for Receiving {
             _ => false,
         };
         let named = self.logs.iter_mut().filter(|(log, _)| log.name == name);
+        // Only the first log of a name has gaps and rollbacks.
         let (log, deliveries) =
-            named.max_by_key(|(log, _)| is_source(log)).ok_or_else(|| unexpected(words))?;
+            named.min_by_key(|(log, _)| !is_source(log)).ok_or_else(|| unexpected(words))?;
+        ensure!(
+            log.is_deleted || !(self.must_stop || self.was_refused),
+            "wrong: the receiver went on in another log without an error (NC-POS-007)"
+        );
         deliveries.on_line(event, log)
     }
 
@@ -265,6 +341,10 @@ impl Model for Receiving {
 
     fn exits(&self) -> bool {
         !self.is_pattern
+    }
+
+    fn may_fail(&self) -> bool {
+        self.was_refused
     }
 
     fn survives_kills(&self) -> bool {

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use super::crossing::Fault;
 use super::model::{CHANNEL, Model, World, number, shown, text, unexpected};
 use super::network::StreamId;
+use super::tags::Tags;
 use crate::value::Item;
 
 #[derive(Default)]
@@ -14,6 +16,10 @@ pub(super) struct Working {
     /// The number of jobs that the worker gets beyond its room (NC-WRK-029).
     ahead: usize,
     jobs: Vec<Job>,
+    /// The jobs of the channel before it was created again.
+    former_jobs: Option<Vec<Job>>,
+    /// The finished jobs that a power failure would bring back, after the numbers of their answers.
+    unsettled: Vec<(u64, usize, Hold)>,
     has_ended_input: bool,
     lease: Duration,
     stream: Option<StreamId>,
@@ -57,7 +63,15 @@ impl Working {
     /// Returns false if the message is late.
     fn on_message(&mut self, id: StreamId, message: &Item) -> Result<bool, String> {
         let (name, number) = (message.name, message.number("number")?);
-        let Some(job) = self.jobs.get_mut(number as usize) else { return Ok(false) };
+        let is_former = |jobs: &Vec<Job>| number < jobs.len() as u64;
+        let Some(job) = self.jobs.get_mut(number as usize).filter(|job| job.attempt > 0) else {
+            let is_former = self.former_jobs.as_ref().is_some_and(is_former);
+            ensure!(
+                !is_former,
+                "wrong: {name} for job {number} of a deleted log went to the new one (NC-WRK-039)"
+            );
+            return Ok(false);
+        };
         let attempt = match name {
             "Done" | "Result" => 0,
             "Later" => message.number("time")?,
@@ -70,9 +84,7 @@ impl Working {
             (hold.stream, hold.renewed) = (id, Instant::now());
             return Ok(true);
         }
-        if job.hold.take_if(|hold| hold.stream == id).is_none() {
-            return Ok(false);
-        }
+        let Some(hold) = job.hold.take_if(|hold| hold.stream == id) else { return Ok(false) };
         let (fails, payload) = (job.payload == "fail", shown(&job.payload));
         match name {
             "Returned" => job.returned.push(job.attempt),
@@ -87,6 +99,7 @@ impl Working {
         }
         // Another worker takes over the jobs that have failed.
         job.is_finished = name != "Returned";
+        self.unsettled.extend(job.is_finished.then_some((self.answers, number as usize, hold)));
         Ok(true)
     }
 
@@ -97,8 +110,8 @@ impl Working {
         for (number, job) in free.take(self.room.saturating_add(self.ahead).saturating_sub(held)) {
             job.attempt += 1;
             job.hold = Some(Hold { stream: id, since: Instant::now(), renewed: Instant::now() });
-            let message = Item::new("Job").with("number", number).with("detail", job.attempt);
-            world.network.send_message(id, message.with("payload", &*job.payload))?;
+            let message = Tags::item("Job", &job.payload).with("number", number).with("detail", job.attempt);
+            world.network.send_message(id, message)?;
         }
         Ok(())
     }
@@ -118,8 +131,36 @@ impl Model for Working {
 
     fn feed(&mut self, world: &mut World<'_>) {
         for payload in world.payloads(2) {
-            let payload = if world.one_in(6) { "fail".into() } else { payload };
-            self.jobs.push(Job { payload, ..Job::default() });
+            // The payloads tell the jobs of two logs apart.
+            let former = self.former_jobs.as_ref().and_then(|jobs| jobs.get(self.jobs.len()));
+            let fails = world.one_in(6) && former.is_none_or(|job| job.payload != "fail");
+            self.jobs.push(Job { payload: if fails { "fail".into() } else { payload }, ..Job::default() });
+        }
+    }
+
+    fn prepare(&mut self, frame: &str, _: &mut World<'_>) {
+        if frame == "Failed" {
+            self.jobs.push(Job { payload: "fail".into(), ..Job::default() });
+        }
+    }
+
+    fn suffer(&mut self, fault: Fault, world: &mut World<'_>) {
+        let unsettled = std::mem::take(&mut self.unsettled);
+        match fault {
+            Fault::Rollback => {
+                world.network.note(format!("the server loses {} answers", unsettled.len()));
+                for (_, index, hold) in unsettled {
+                    (self.jobs[index].is_finished, self.jobs[index].hold) = (false, Some(hold));
+                }
+            }
+            Fault::NewLog => {
+                world.network.context.scope.set("log", &world.random.u128(1..).to_le_bytes()[..]);
+                let count = self.former_jobs.insert(std::mem::take(&mut self.jobs)).len();
+                while self.jobs.len() < count {
+                    self.feed(world);
+                }
+            }
+            _ => {}
         }
     }
 
@@ -133,6 +174,7 @@ impl Model for Working {
             "WORK" if Some(id) > self.stream => {
                 (self.stream, self.room) = (Some(id), item.number("room")? as usize);
                 (self.is_draining, self.answers, self.settled) = (false, 0, 0);
+                self.unsettled.clear();
                 self.lease = Duration::from_millis(item.number("lease")?);
                 let end = self.jobs.len() as u64;
                 world
@@ -167,6 +209,7 @@ impl Model for Working {
         }
         if self.settled < self.answers {
             self.settled = if world.is_slow { self.settled + 1 } else { self.answers };
+            self.unsettled.retain(|(answer, ..)| *answer > self.settled);
             world.network.send_message(id, Item::new("Settled").with("number", self.settled))?;
         }
         if self.settled == self.answers && world.network.is_flushed(id) {
@@ -181,8 +224,10 @@ impl Model for Working {
 
     fn on_line(&mut self, words: &[&str]) -> Result<(), String> {
         let ["job", index, attempt, payload] = *words else { return Err(unexpected(words)) };
-        let (job, attempt) = (self.jobs.get_mut(number(index)? as usize), number(attempt)?);
-        let job = job.filter(|job| job.payload == payload && (1..=job.attempt).contains(&attempt));
+        let (at, attempt) = (number(index)? as usize, number(attempt)?);
+        let mut jobs =
+            self.former_jobs.iter_mut().chain([&mut self.jobs]).filter_map(|jobs| jobs.get_mut(at));
+        let job = jobs.find(|job| job.payload == payload && (1..=job.attempt).contains(&attempt));
         let job = job.ok_or_else(|| unexpected(words))?;
         ensure!(!job.begun.contains(&attempt), "doubled: attempt {attempt} of job {index} was begun twice");
         let may_begin = job.begun.is_empty() || job.may_repeat || !self.is_strict;
@@ -199,9 +244,9 @@ impl Model for Working {
         Some(format!("the answers to job {first} and {} others", open.count()))
     }
 
-    /// A worker that stops may give up on a server that is away, if it says so (NC-WRK-076).
+    /// A worker may end at a new log. One that stops may give up on a server that is away, if it says so (NC-WRK-076).
     fn may_fail(&self) -> bool {
-        self.serves && self.has_ended_input
+        self.former_jobs.is_some() || (self.serves && self.has_ended_input)
     }
 
     fn on_exit(&mut self) -> Result<(), String> {

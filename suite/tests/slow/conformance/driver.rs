@@ -5,8 +5,8 @@ use std::time::Duration;
 use std::{env, future, io, process, thread};
 
 use netchan_conform::Peer;
-use netchan_node::Node;
 use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Record, Start};
+use netchan_node::{Node, TlsMode};
 use netchan_smol::Smol;
 use netchan_std::Std;
 use netchan_suite::TestRuntime;
@@ -42,7 +42,7 @@ fn the_program_that_the_kit_starts() {
     let arguments: Vec<String> = env::args().skip_while(|argument| argument != MARKER).collect();
     let [_, runtime_or_bug, verb, address, rest @ ..] = &arguments[..] else { return };
     if verb == "verbs" {
-        return println!("verbs receive watch consume collect publish append call work serve");
+        return println!("verbs receive watch consume collect publish append call work serve tags");
     }
     let result = match runtime_or_bug.as_str() {
         "tokio" => drive::<Tokio>(verb, address, rest),
@@ -60,6 +60,9 @@ fn drive<Rt: TestRuntime>(verb: &str, address: &str, rest: &[String]) -> Result<
     let mut builder = Node::<Rt>::builder();
     if let Ok(token) = env::var("NETCHAN_TOKEN") {
         builder = builder.token(token);
+    }
+    if env::var_os("NETCHAN_TLS").is_some() {
+        builder = builder.tls(TlsMode::Always);
     }
     let node = Rt::wait(|| builder.start())?;
     let target = format!("{address}/{}", rest[0]);
@@ -83,7 +86,29 @@ fn start(word: &str) -> Start {
 }
 
 fn record_line(record: &Record) -> String {
-    format!("record {} {}", record.offset, String::from_utf8_lossy(&record.payload))
+    format!("record {} {}", record.offset, payload_with_tags(record))
+}
+
+fn has_tags() -> bool {
+    env::var_os("NETCHAN_TAGS").is_some()
+}
+
+fn payload_with_tags(record: &Record) -> String {
+    let text = String::from_utf8_lossy;
+    let key = record.key().map(|key| format!(" key={}", text(key)));
+    let headers = record.headers().map(|(name, value)| format!(" {name}:{}", text(value)));
+    let tags: String = key.into_iter().chain(headers).filter(|_| has_tags()).collect();
+    format!("{}{tags}", text(&record.payload))
+}
+
+fn new_record(line: String) -> NewRecord {
+    let Some((payload, tags)) = line.split_once(' ').filter(|_| has_tags()) else {
+        return NewRecord::new(line);
+    };
+    tags.split(' ').fold(NewRecord::new(payload.to_owned()), |record, tag| match tag.split_once(':') {
+        Some((name, value)) => record.header(name, value.to_owned()),
+        None => record.key(tag.trim_start_matches("key=").to_owned()),
+    })
 }
 
 /// Returns the error itself if it is final.
@@ -152,7 +177,7 @@ fn watch<Rt: TestRuntime>(
 fn publish<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error> {
     let sender = Rt::wait(|| node.sender(target).resend_written().open())?;
     for line in io::stdin().lines() {
-        Rt::send(&sender, NewRecord::new(line.unwrap()))?;
+        Rt::send(&sender, new_record(line.unwrap()))?;
     }
     Rt::close(&sender)
 }
@@ -198,7 +223,7 @@ fn work<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result
             Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => continue,
             Err(error) => return Err(error),
         };
-        println!("job {} {} {}", job.offset, job.attempt(), String::from_utf8_lossy(&job.payload));
+        println!("job {} {} {}", job.offset, job.attempt(), payload_with_tags(&job));
         match Rt::wait(|| if job.payload == "fail" { job.failed("as asked") } else { job.done() }) {
             Err(error) if error.kind() == ErrorKind::JobLost => {}
             answered => answered?,

@@ -64,6 +64,7 @@ fn assert_passes(peer: &Peer, options: &Options) {
     assert!(report.passed() > 0 && report.passed() == report.outcomes.len(), "{report}");
 }
 
+/// NC-HSK-037
 #[test]
 fn tokio_conforms_as_a_server() {
     assert_passes(&server_at(Server::<Tokio>::start().address()), &patient());

@@ -1,6 +1,8 @@
 //! The cases and the program, with peers that are plainly wrong. `suite/tests/slow/conformance` has the real ones.
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+mod statements;
+
 use std::collections::HashSet;
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpListener};
