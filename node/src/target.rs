@@ -347,6 +347,7 @@ pub fn parse_place(text: &str) -> Result<(Option<Remote>, NamePrefix), Error> {
 mod tests {
     use super::*;
 
+    /// NC-HSK-038
     #[test]
     fn all_forms_of_a_target_are_parsed() {
         for (text, host, port, name) in [

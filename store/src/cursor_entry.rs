@@ -10,7 +10,7 @@ pub(crate) struct StoredCursor {
     pub(crate) info: CursorInfo,
     /// The generation with which its receiver took it again, or 0. The receiver repeats that if it got no reply.
     pub(crate) previous: u64,
-    /// The state of its group of workers, if it has one (spec/23-workers.md).
+    /// The state of its group of workers, if it has one (spec/08-disk.md).
     pub(crate) group: Vec<u8>,
 }
 

@@ -260,7 +260,8 @@ def side(session, name):
 
 def connection_of(session, **options):
     hello = session[1]["fields"]
-    return Connection(0, bytes.fromhex(hello["node"]), bytes.fromhex(hello["nonce"]), roles=2, **options)
+    node, nonce = bytes.fromhex(hello["node"]), bytes.fromhex(hello["nonce"])
+    return Connection(0, node, nonce, roles=hello["roles"] & ~0x100, **options)
 
 
 @pytest.mark.parametrize("tls", [False, True])
@@ -286,7 +287,7 @@ def test_the_complete_session_is_received_byte_by_byte():
 
 
 def test_a_receiver_resumes_as_in_its_session():
-    stream = [frame for frame in session_of("21-minimal") if frame.get("stream")]
+    stream = [frame for frame in session_of("09-position") if frame.get("stream")]
     node = Scripted(receiver := ReceiverSession("demo", Position(LOG, 1, 1), follow=False))
     assert [node.opening] == split(side(stream, "D"))
     receiver.receive(side(stream, "L"), 0)
@@ -304,7 +305,7 @@ def test_a_sender_publishes_as_in_its_sessions(reconnects):
             node.frames()
             sender.send(payload)
         node.connect()
-        stream = [frame for frame in session_of("21-minimal", 1) if frame.get("stream")]
+        stream = [frame for frame in session_of("10-publish", 1) if frame.get("stream")]
     sender.close()
     sender.receive(raw(stream[1]), 0)
     assert [node.opening, *node.frames()] == split(side(stream, "D"))

@@ -2,7 +2,7 @@
 //!
 //! 1. This node does the handshake with the peer, as the holder would: TLS ends here, and the limits are this node's.
 //! 2. It connects to the holder, and introduces the peer with the token and the rights that it has proven to have (RELAYED in
-//!    spec/04-handshake.md).
+//!    spec/37-relays.md).
 //! 3. It copies frames in both directions. Those about the cluster stay here: this node is the member, not the holder.
 
 use std::future::poll_fn;

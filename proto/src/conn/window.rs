@@ -1,4 +1,4 @@
-//! A connection's round trip, and the credit windows that grow with it (spec/06-flow.md).
+//! A connection's round trip, and the credit windows that grow with it (spec/38-reference.md).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How the state of a group is stored with its cursor (spec/23-workers.md).
+//! How the state of a group is stored with its cursor (spec/08-disk.md).
 //!
 //! Everything before the cursor's position is finished, and so is what lies between the open records after it. So the state is as
 //! long as what is open, however much was done.

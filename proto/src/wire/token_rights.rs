@@ -1,4 +1,4 @@
-//! The rights of tokens by channel, a parameter of RELAYED (spec/04-handshake.md).
+//! The rights of tokens by channel, a parameter of RELAYED (spec/37-relays.md).
 
 use std::fmt;
 

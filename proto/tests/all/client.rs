@@ -166,6 +166,50 @@ fn a_full_publisher_accepts_records_again_after_an_acknowledgement() {
     assert_eq!(script.client.send(&half), Ok(1));
 }
 
+/// NC-PUB-008
+#[test]
+fn the_times_of_a_published_batch_follow_the_rules_for_batches() {
+    let mut script = Script::publisher();
+    for payload in ["a", "b", "c"] {
+        script.client.send(payload).unwrap();
+    }
+    script.accept(0).unwrap();
+    assert_eq!(script.next(), Ok(None));
+    let Some(Event::PublishData(_, bytes)) = script.seen.pop() else { panic!("{:?}", script.seen) };
+    let batch = Batch::verify(bytes, &PRODUCER.0).unwrap();
+    let times: Vec<_> = batch.records().map(|record| record.unwrap().timestamp).collect();
+    assert!(times.len() == 3 && times.is_sorted_by(|a, b| a < b), "{times:?}");
+}
+
+/// NC-ERR-015
+#[test]
+fn an_acknowledgement_of_records_that_were_not_published_is_no_success() {
+    let mut script = Script::publisher();
+    script.client.send("only").unwrap();
+    script.accept(0).unwrap();
+    assert_eq!(script.next(), Ok(None));
+    let (level, first_offset) = (AckLevel::Durable, Some(Offset(0)));
+    script.node.publish_ack(
+        STREAM,
+        &PublishAck { level, epoch: Epoch(1), first_sequence: 0, count: 2, first_offset },
+    );
+    let event = script.next();
+    assert!(matches!(event, Err(_) | Ok(Some(PublisherEvent::Interrupted(_)))), "{event:?}");
+}
+
+/// NC-ERR-015
+#[test]
+fn an_end_that_does_not_fit_is_not_the_end_of_the_channel() {
+    for end in [End::Sealed { final_offset: Offset(9) }, End::Closed] {
+        let mut script = Script::receiver();
+        script.deliver(Offset(3));
+        script.node.end(STREAM, end);
+        let event = script.next();
+        assert!(matches!(event, Err(_) | Ok(Some(ReceiverEvent::Interrupted(_)))), "{event:?}");
+    }
+}
+
+/// NC-ERR-015
 #[test]
 fn a_publisher_is_closed_only_when_its_records_are_acknowledged() {
     let mut script = Script::publisher();

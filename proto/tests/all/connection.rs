@@ -340,6 +340,20 @@ fn unknown_frames_are_ignored_only_with_their_top_bit_set() {
     );
 }
 
+/// NC-EXT-002
+#[test]
+fn ignored_frames_leave_nothing_in_memory() {
+    let mut listener = Pair::ready().listener;
+    let header = FrameHeader { len: 60_000, kind: FrameType::GREASE[0], stream: StreamId(0) }.encode();
+    let frame = [&header[..], &vec![7; 60_000]].concat();
+    let ((), allocated) = crate::memory::allocated_by(|| {
+        for _ in 0..300 {
+            assert_eq!(feed(&mut listener, &frame, Instant(0)), Ok(vec![]));
+        }
+    });
+    assert!(allocated.peak < 1 << 20, "{allocated:?} for 18 MB");
+}
+
 // ---- flow ----
 
 /// NC-FLW-001, NC-FLW-003, NC-FLW-004, NC-FLW-010

@@ -1,7 +1,7 @@
 //! The listeners of a node: on the socket in its data directory, and on its port.
 //!
 //! A node listens on its port once it holds its data directory, or on request beside the holder. A holder that has the port only because it
-//! was free gives it up for a program that was told to listen there (FREE_PORT in spec/04-handshake.md).
+//! was free gives it up for a program that was told to listen there (FREE_PORT in spec/37-relays.md).
 
 use std::future::poll_fn;
 use std::io;

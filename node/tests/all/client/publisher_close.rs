@@ -298,6 +298,7 @@ fn a_full_disk_is_retried() {
     now(sent[0].durable()).unwrap().unwrap();
 }
 
+/// NC-PUB-058
 #[test]
 fn a_recreated_channel_ends_the_publisher() {
     let (mut core, _handle, sender) = publisher(options());

@@ -9,14 +9,15 @@ use netchan_node::ErrorKind;
 use netchan_node::client::jobs::caller::{CallQueue, CallReply, CallerRole};
 use netchan_node::client::jobs::worker::{Asking, TakenJob, WorkQueue, WorkerRole};
 use netchan_node::client::jobs::{JobClient, Role};
+use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_CALLS, RETURN_TIME};
-use netchan_proto::wire::{Assign, Call, Work};
+use netchan_proto::wire::{Assign, Call, CursorKey, CursorSet, Request, Start, StreamId, Work};
 use netchan_proto::{CursorName, Instant, Offset, Record, Timestamp};
 
 use crate::scripted_node::client_node;
 use crate::served_node::ServedNode;
-use crate::test_node::{TestNode, name};
+use crate::test_node::{Link, TestNode, name};
 use crate::wire::{NodeEnd, Unread, Wire};
 
 const LEASE: Duration = Duration::from_secs(30);
@@ -215,17 +216,76 @@ fn a_job_goes_to_another_worker_if_the_first_does_not_come_back() {
     second.done(&again, &mut wire);
 }
 
+fn caller_role(queue: &Arc<CallQueue>) -> CallerRole {
+    let call = Call { name: name("jobs"), group: CursorName::new("workers").unwrap(), credit: CREDIT_WINDOW };
+    CallerRole { call, queue: Arc::clone(queue) }
+}
+
+fn job() -> Record {
+    Record::new(Offset(0), Timestamp(0), Bytes::from_static(b"x"))
+}
+
+/// NC-WRK-050, NC-WRK-053
+#[test]
+fn a_caller_sends_nothing_before_it_knows_the_workers_and_gives_each_call_its_own_answer() {
+    let queue = CallQueue::new(name("jobs"), 42);
+    let (mut role, mut flow) =
+        (caller_role(&queue), MessageFlow::new(StreamId(1), CREDIT_WINDOW, CREDIT_WINDOW));
+    let [(first, answered), (second, refused)] =
+        [true, false].map(|is_stored| queue.call(job(), None, is_stored));
+    role.work(Some(&mut flow), Instant(0));
+    assert_eq!(flow.queued(), 0);
+    role.on_message(JobMessage::Workers { count: 1, next: Offset(0) }, Instant(0)).unwrap();
+    role.work(Some(&mut flow), Instant(0));
+    assert!(flow.queued() > 0 && first != second);
+
+    role.on_message(JobMessage::Refused(second, "dead".into()), Instant(0)).unwrap();
+    assert!(
+        matches!(refused.poll(Waker::noop()), Poll::Ready(Err(error)) if error.kind() == ErrorKind::JobFailed)
+    );
+    assert!(answered.poll(Waker::noop()).is_pending());
+    let result = Record::new(Offset(first), Timestamp(0), Bytes::from_static(b"y"));
+    role.on_message(JobMessage::Answer(result), Instant(0)).unwrap();
+    assert!(matches!(answered.poll(Waker::noop()), Poll::Ready(Ok(result)) if result.payload == "y"));
+}
+
+/// NC-WRK-019
+#[test]
+fn a_worker_and_a_caller_begin_again_after_the_cursor_of_their_group_was_moved() {
+    let node = Arc::new(TestNode::new());
+    node.fill(&node.log("jobs"), 1, false);
+    let (mut worker, mut wire) = (Program::new(&node, "a"), Wire::new());
+    let first = worker.take(&mut wire).unwrap();
+    worker.done(&first, &mut wire);
+    let queue = CallQueue::new(name("jobs"), 42);
+    let mut caller = JobClient::new(&client_node(), caller_role(&queue), name("jobs"), None, None);
+    let (mut served, mut other_wire) = (ServedNode::new(Arc::clone(&node)), Wire::new());
+    other_wire.run(&mut Unread(&mut caller), &mut served);
+
+    let key = CursorKey { channel: name("jobs"), cursor: CursorName::new("workers").unwrap() };
+    let mut link = Link::new(&node);
+    link.peer.request(Request::CursorSet(CursorSet { key, start: Start::Earliest, make: false })).unwrap();
+    link.pump();
+
+    let again = worker.take(&mut wire).unwrap();
+    assert_eq!(again.record.offset, first.record.offset);
+    worker.done(&again, &mut wire);
+    let (_, reply) = queue.call(job(), None, true);
+    other_wire.run(&mut Unread(&mut caller), &mut served);
+    let call = worker.take(&mut wire).unwrap();
+    worker.done(&call, &mut wire);
+    other_wire.run(&mut Unread(&mut caller), &mut served);
+    assert!(matches!(reply.poll(Waker::noop()), Poll::Ready(Ok(_))));
+}
+
 /// NC-WRK-058
 #[test]
 fn a_caller_whose_calls_were_not_answered_in_time_can_make_others() {
     let node = Arc::new(TestNode::new());
     let log = node.log("jobs");
     let queue = CallQueue::new(name("jobs"), 42);
-    let call = Call { name: name("jobs"), group: CursorName::new("workers").unwrap(), credit: CREDIT_WINDOW };
-    let role = CallerRole { call, queue: Arc::clone(&queue) };
-    let mut caller = JobClient::new(&client_node(), role, name("jobs"), None, None);
+    let mut caller = JobClient::new(&client_node(), caller_role(&queue), name("jobs"), None, None);
     let (mut served, mut wire) = (ServedNode::new(Arc::clone(&node)), Wire::new());
-    let job = || Record::new(Offset(0), Timestamp(0), Bytes::from_static(b"x"));
     let is_late = |(_, reply): &(u64, Arc<CallReply>)| match reply.poll(Waker::noop()) {
         Poll::Ready(result) => result.unwrap_err().kind() == ErrorKind::TimedOut,
         Poll::Pending => false,

@@ -147,7 +147,7 @@ fn options(name: &str, room: u32) -> WorkerOptions {
 /// NC-WRK-032
 #[test]
 fn the_state_of_a_group_is_stored_as_in_the_example() {
-    let page = page("23");
+    let page = page("08");
     let block = page.text.split("```group\n").nth(1).unwrap().split("\n```").next().unwrap();
     let (caption, bytes) = block.split_once('\n').unwrap();
     assert!(caption.contains("position 5, looked at up to 12"));

@@ -3,6 +3,7 @@
 
 mod datagrams;
 pub(crate) mod examples;
+mod first_client;
 mod form;
 mod jobs;
 mod notation;

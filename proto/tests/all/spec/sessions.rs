@@ -205,7 +205,7 @@ fn two_connections_reproduce_the_examples_of_jobs() {
     }
 }
 
-/// NC-MIN-003: the subscription of page 00 resumes as the receiver of this page does.
+/// NC-MIN-003: the subscription of page 00 resumes as the receiver of page 09 does.
 #[test]
 fn a_receiver_reconnects_as_in_the_example() {
     let mut subscription =
@@ -222,7 +222,7 @@ fn a_receiver_reconnects_as_in_the_example() {
     let log = subscription.log().unwrap();
     let processed = Position { log, epoch: batch.header().epoch, offset: Offset(1) };
 
-    let session = sessions("21").remove(0);
+    let session = sessions("09").remove(0);
     let messages: Vec<_> = messages(&session).collect();
     let resumes =
         |message: &Message| matches!(message, Message::Open(open) if open.start == Start::Resume(processed));
@@ -246,7 +246,7 @@ fn a_receiver_reconnects_as_in_the_example() {
 /// NC-MIN-004
 #[test]
 fn a_publisher_reconnects_as_in_the_example() {
-    let events = play(sessions("21").remove(1), None);
+    let events = play(sessions("10").remove(1), None);
     let next = events.iter().find_map(|event| match event {
         Event::PublishOpened(_, opened) => Some(opened.next_sequence),
         _ => None,

@@ -155,13 +155,13 @@ macro_rules! named {
 #[test]
 fn the_spec_lists_every_limit() {
     let page = page("12");
-    let rows: Vec<_> = page
+    let mut rows: Vec<_> = page
         .rows()
         .into_iter()
-        .filter(|row| row.len() == 4 && row[0].chars().all(|c| c.is_ascii_uppercase() || c == '_'))
+        .filter(|row| row.len() == 3 && row[0].chars().all(|c| c.is_ascii_uppercase() || c == '_'))
         .map(|row| (row[0], row[1].trim_end_matches(" bytes").trim_end_matches(" per second").to_owned()))
         .collect();
-    let code = named![
+    let mut code = named![
         MAX_NAME MAX_PARTITIONS MAX_CONTENT MAX_NESTING MAX_PAYLOAD MAX_KEY MAX_HEADERS MAX_BODY MAX_BATCH BATCH_TARGET MAX_BATCH_RECORDS MAX_APPEND
         MAX_CONDITION_KEYS MAX_LOOKUP_KEY LOOKUP_PAGE MAX_LISTED_KEYS MAX_INDEXED_KEY MAX_KEY_MEMORY MAX_DATA
         MAX_FRAME MAX_HANDSHAKE_FRAME MAX_STREAMS MAX_ERROR_TEXT MAX_LIST MAX_READERS MAX_PEER_TEXT MAX_COUNTERS MAX_NOTE MAX_SEEKS MAX_NOTES MAX_AWAITS MAX_PRODUCERS MAX_QUEUED_EVENTS
@@ -183,6 +183,8 @@ fn the_spec_lists_every_limit() {
         MAX_INBOX MAX_INBOX_BYTES MAX_OUTBOX MAX_UNCONFIRMED MAX_LOOK_UPS MAX_ANSWERS MAX_WELCOMES MAX_CARRIED MAX_LISTED_MEMBERS ANSWER_LIFETIME MEMBER_MEMORY
         MAX_EXTENT MAX_DATA_OBJECT
     ];
+    rows.sort();
+    code.sort();
     assert_eq!(rows, code);
     let source = include_str!("../../../src/limits.rs");
     let constants = source.lines().filter_map(|line| line.strip_prefix("pub const ")?.split(':').next());

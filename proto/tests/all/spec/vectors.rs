@@ -13,7 +13,7 @@ use netchan_proto::{Record, Token};
 use super::form::{BINDING, LOG};
 use super::jobs::{WORKERS, Weighed, weighed};
 use super::notation::fields;
-use super::pages::{Example, Page, certificate, pages, root};
+use super::pages::{Example, Page, certificate, page, pages, root};
 
 /// A JSON string.
 pub(super) fn string(text: &str) -> String {
@@ -38,7 +38,7 @@ fn member(name: &str, value: String) -> (String, String) {
 fn decoded(example: &Example) -> Vec<(String, String)> {
     let form = &*example.form;
     if let Some(why) = form.strip_prefix("refused, ") {
-        return vec![member("refused", string(why))];
+        return vec![member("refused", string("MALFORMED")), member("reason", string(why))];
     }
     if let Some(refused) = form.strip_prefix("refused ") {
         let code = refused.strip_suffix(" on its stream");
@@ -261,7 +261,7 @@ fn vectors() -> String {
             }
         }
     }
-    let about = "All examples of spec/*.md, made from the pages. Bytes are hexadecimal. `fields` are named as in the pages' captions, and those of jobs as in their layout.";
+    let about = "All examples of spec/*.md, made from the pages. 00-overview.md describes each member. Bytes are hexadecimal. `fields` are named as in the pages' captions, and those of jobs as in their layout.";
     let list = |items: &[String]| format!("[\n  {}\n]", items.join(",\n  "));
     let members = [
         ("about", string(about)),
@@ -301,6 +301,10 @@ fn the_machine_readable_vectors_are_those_of_the_pages() {
         ("workers", 10),
     ] {
         assert!(value[name].as_array().unwrap().len() >= least, "{name}");
+    }
+    let overview = page("00").text;
+    for name in value.as_object().unwrap().keys().filter(|name| *name != "about") {
+        assert!(overview.contains(&format!("`{name}`")), "the overview does not describe {name}");
     }
     if std::env::var_os("UPDATE_VECTORS").is_some() {
         fs::write(&path, &vectors).unwrap();
