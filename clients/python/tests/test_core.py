@@ -127,6 +127,23 @@ def test_a_sender_notices_a_rollback_at_a_node_that_has_forgotten_producers(firs
         assert (len(node.frames()), session.error) == (2, None)
 
 
+@pytest.mark.parametrize(("known_from", "is_lost"), [(1000, True), (5001, False)])
+def test_a_sender_notices_the_loss_of_a_record_whose_acknowledgement_was_cut_off(known_from, is_lost):
+    def opened(stored, known_from, end):
+        node.send(Type.PUBLISH_OPENED, "<16sIB3xQQ2xHHQQ", LOG, 1, 0, stored, MIB, 0x12, 16, known_from, end)
+
+    node = Scripted(session := SenderSession("a", bytes(16)))
+    opened(0, 0, 0)
+    for stored in 0, 1:
+        session.send(b"")
+        node.frames()
+        node.connect()
+        opened(stored + 1, 0, 5000 + stored)
+    node.connect()
+    opened(0, known_from, 9000)
+    assert isinstance(session.error, netchan.Uncertain) == is_lost
+
+
 def working(*jobs, **options):
     node = Scripted(session := WorkerSession("a", 42, **options))
     session.start(1)

@@ -517,7 +517,11 @@ impl LogSender {
     fn start(&mut self, permit: Option<ReadPermit>, loaded: Loaded, shared: &mut Shared) {
         match loaded {
             Loaded::Part(part) => self.start_part(permit, part, shared),
-            Loaded::Filtered(filtered) => self.start_filtered(permit, filtered, shared),
+            Loaded::Filtered(filtered) => {
+                // It may be of a job from before a seek, when the stream was decompressing already.
+                self.begin_decompressing();
+                self.start_filtered(permit, filtered, shared);
+            }
             Loaded::WholeTailBatch => {
                 if let (Some(filter), TailRead::Batch(_, header)) =
                     (&mut self.filter, self.log.read_tail(self.next.offset))

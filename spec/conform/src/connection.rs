@@ -47,6 +47,8 @@ pub(crate) struct Connection {
     answers: u64,
     /// The kit sends Settled for each of them.
     pub(crate) settles: bool,
+    /// The kit acknowledges a publisher's records and its close without a step.
+    pub(crate) acknowledges: bool,
     /// A worker's room.
     pub(crate) room: u64,
     /// The peer's ERROR on stream 0.
@@ -84,6 +86,7 @@ impl Connection {
             unread: BTreeMap::new(),
             answers: 0,
             settles: true,
+            acknowledges: false,
             room: 0,
             error: None,
             is_closed: false,
@@ -253,6 +256,13 @@ impl Connection {
     fn answer(&mut self, number: u64, item: &Item, context: &mut Context) -> Result<(), Stop> {
         match item.name {
             "CLOSE" => self.send(Item::new("END").with("stream", number).with("why", 2), context)?,
+            "PUBLISH_CLOSE" if self.acknowledges => {
+                self.send(Item::new("END").with("stream", number).with("why", 2), context)?
+            }
+            "RECORD" if self.acknowledges => {
+                let ack = Item::new("PUBLISH_ACK").with("stream", number).with("offset", NONE);
+                self.send(ack.with("sequence", item.number("offset")?), context)?
+            }
             "Room" => self.room = item.number("number")?,
             "Done" | "Result" | "Failed" | "Later" | "Returned" => {
                 self.answers += 1;

@@ -134,6 +134,7 @@ impl<'a> Run<'a> {
             ("write-size", [Number(size @ 1..)]) => self.connection()?.write_size = *size as usize,
             ("range-size", [Number(size @ 1..)]) => self.connection()?.range_size = *size as usize,
             ("has-room", []) => self.wait_on_connection("room", |run| Ok(run.connection()?.room > 0))?,
+            ("acknowledge-all", []) => self.connection()?.acknowledges = true,
             ("stop-settling", []) => self.connection()?.settles = false,
             ("closes", [] | [_]) => self.closes(values.first())?,
             ("gives-up", [] | [_]) => self.gives_up(values.first())?,
@@ -296,7 +297,7 @@ impl<'a> Run<'a> {
         while let Some(item) = self.connection()?.next_item(stream) {
             let is_allowed = match item.name {
                 "ERROR" => Some(item.get("code")?) == allowed_error,
-                name => TABLES.incidental.contains(&name),
+                name => name == "CLOSE" || TABLES.incidental.contains(&name),
             };
             ensure!(is_allowed, "unexpected {}", TABLES.describe(&item));
         }

@@ -36,7 +36,7 @@ impl LogSender {
         }
     }
 
-    /// The receiver cannot read the next batch. A filter of its own decompresses already.
+    /// Has the batches from the next one on decompressed. A filter of the receiver's own does that already.
     pub(super) fn begin_decompressing(&mut self) {
         if self.filter.is_none() {
             let (log, next) = (self.log.id(), self.next.offset);
@@ -48,8 +48,8 @@ impl LogSender {
     /// Whether the receiver may have got a decompressed batch, on this stream or on an earlier one.
     pub(super) fn may_have_decompressed(&self) -> bool {
         let is_needed = |compression: Compression| compression.is_known() && !self.readable.has(compression);
-        let has_begun_earlier = self.first > Offset::ZERO;
-        (self.filter.is_some() || has_begun_earlier)
+        let may_now = self.filter.as_ref().is_some_and(|filter| filter.filter().may_decompress());
+        (may_now || self.first > Offset::ZERO)
             && [Compression::Lz4, Compression::Zstd].into_iter().any(is_needed)
     }
 }

@@ -112,8 +112,9 @@ impl Publishing {
     fn is_hopeless(&self) -> bool {
         match self.mishap {
             Some(Mishap::Forgotten) => {
-                let has_doubts =
-                    self.delivered.has_opened && self.confirmed.durable < self.given.len() as u64;
+                let awaits_conflict = self.reports.iter().any(|report| matches!(report, Report::Conflict));
+                let has_doubts = self.delivered.has_opened
+                    && (awaits_conflict || self.confirmed.durable < self.given.len() as u64);
                 // A client that keeps whole batches cannot send only the rest of one (NC-PUB-057).
                 let splits_batch = self.stored.last().is_some_and(|record| !record.ends_batch);
                 has_doubts

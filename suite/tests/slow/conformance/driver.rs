@@ -5,8 +5,8 @@ use std::time::Duration;
 use std::{env, future, io, process, thread};
 
 use netchan_conform::Peer;
-use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Record, Start};
-use netchan_node::{Node, TlsMode};
+use netchan_node::Node;
+use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Record, Start, TlsMode};
 use netchan_smol::Smol;
 use netchan_std::Std;
 use netchan_suite::TestRuntime;

@@ -210,6 +210,8 @@ class SenderSession(Session):
             raise Uncertain(f"the channel was rolled back, and lacks this sender's records from {stored} on")
         if any(sent.first < stored < sent.end for sent in self._appends):
             raise Uncertain("the channel has only a part of an append")
+        if stored > self.acknowledged:  # they come without offsets, so this takes the lowest possible
+            self._acknowledged_before = self._floor + stored - self.acknowledged
         self.acknowledged, self._floor = stored, end
         self._next_ack = {_WRITTEN: first, _DURABLE: first}
         self._level = _DURABLE if opened.durability == DURABILITIES["sync"] else _WRITTEN

@@ -112,7 +112,7 @@ impl Publication {
             acked_before: match self.channel {
                 _ if reported <= self.written => acked_before,
                 // This frame acknowledges records without their offsets: takes the lowest possible (NC-PUB-057).
-                Some(earlier) => opened.known.map(|_| earlier.unacked_from.plus(1)),
+                Some(earlier) => opened.known.map(|_| earlier.unacked_from.plus(reported - self.written)),
                 None => opened.known.map(|known| known.end),
             },
         });
