@@ -45,6 +45,7 @@ fn run_late(client: &mut impl ClientEnd) -> Vec<Got> {
     wire.run(client, &mut ServedNode::new(node()))
 }
 
+/// NC-MIN-008
 #[test]
 fn a_receiver_that_waits_for_the_node_gets_all_that_is_sent_meanwhile() {
     let mut receiver = ReceiverCore::new(&client_node(), ReceiverOptions::new(name("my_log")));
@@ -83,7 +84,7 @@ fn a_receiver_by_pattern_that_waits_for_the_node_gets_all_that_is_sent_meanwhile
     assert_eq!(got, new.collect::<Vec<_>>());
 }
 
-/// NC-STR-003, NC-MIN-008
+/// NC-STR-003
 #[test]
 fn a_receiver_that_waits_for_the_channel_gets_it_from_the_first_record() {
     for start in [Start::Latest, Start::Last(1), Start::Ago(Duration::ZERO)] {

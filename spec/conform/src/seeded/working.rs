@@ -87,7 +87,11 @@ impl Working {
         let Some(hold) = job.hold.take_if(|hold| hold.stream == id) else { return Ok(false) };
         let (fails, payload) = (job.payload == "fail", shown(&job.payload));
         match name {
-            "Returned" => job.returned.push(job.attempt),
+            "Returned" => {
+                job.returned.push(job.attempt);
+                // A worker cannot tell whether its stop has made the job fail (NC-WRK-092).
+                job.may_repeat |= fails && self.serves && self.has_ended_input;
+            }
             "Failed" | "Later" => {
                 ensure!(fails, "doubled: job {number}, {payload}, was answered with {name}")
             }
