@@ -165,7 +165,6 @@ pub mod std {
 #[doc = include_str!("../docs/workers.md")]
 #[doc = include_str!("../docs/many-channels.md")]
 #[doc = include_str!("../docs/keys.md")]
-#[doc = include_str!("../docs/cluster.md")]
-#[doc = include_str!("../docs/adapters.md")]
+#[doc = include_str!("../docs/collecting.md")]
 #[cfg_attr(feature = "bucket", doc = include_str!("../docs/bucket.md"))]
 struct Pages;

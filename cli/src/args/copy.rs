@@ -61,7 +61,7 @@ pub(crate) struct Copy {
     /// Continue with new records until FROM is sealed
     #[arg(long)]
     pub(crate) follow: bool,
-    /// Copy FROM, which may be a pattern, from all nodes of the cluster. See docs/cluster.md
+    /// Copy FROM, which may be a pattern, from all nodes of the cluster. See docs/collecting.md
     #[arg(long, conflicts_with = "seal")]
     pub(crate) all: bool,
     /// With --all or a prefix: show in this cursor how far the copy is, for retention and `netchan retire`

@@ -61,7 +61,7 @@ pub(crate) struct Load {
     /// Keep running, and load new records as they come, until the channel is sealed
     #[arg(long)]
     pub(crate) follow: bool,
-    /// Load the channels of all nodes of the cluster. See docs/cluster.md
+    /// Load the channels of all nodes of the cluster. See docs/collecting.md
     #[arg(long)]
     pub(crate) all: bool,
     /// Show in this cursor how far the table is, for `netchan retire`. See docs/fleets.md

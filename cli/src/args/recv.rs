@@ -192,7 +192,7 @@ pub(crate) struct Recv {
     /// Commit the cursor at most this often, and at the end; 0s after each write
     #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "saves", default_value = "1s", hide_short_help = true)]
     pub(crate) commit_every: Duration,
-    /// Receive from all nodes of the cluster, as they come and go. See docs/cluster.md
+    /// Receive from all nodes of the cluster, as they come and go. See docs/collecting.md
     #[arg(long, help_heading = SEVERAL, conflicts_with_all = ["via", "files"])]
     pub(crate) all: bool,
     /// Order the records of all matching channels by their time of sending

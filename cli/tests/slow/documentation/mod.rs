@@ -3,6 +3,7 @@
 
 mod links;
 mod recipes;
+mod services;
 
 use std::collections::HashMap;
 use std::fs;
@@ -103,7 +104,7 @@ fn the_examples_of_the_page_about_nats_print_what_it_shows() {
 /// systemd stops a service with SIGTERM, and takes only 0 and `SuccessExitStatus` for a success.
 #[test]
 fn the_commands_of_the_systemd_units_stop_with_success() {
-    let page = read_page("docs/operating.md") + &read_page("docs/exporting.md");
+    let page = read_page("docs/services.md") + &read_page("docs/exporting.md");
     let dir = TestDir::new();
     dir.run("token --file token").success();
     dir.run_with_stdin("send orders", b"a\n").success();

@@ -181,7 +181,7 @@ fn a_fleet_is_collected_as_the_readme_and_its_page_say() {
     readme.start("recv");
     wait_until("the line", || fs::read(readme.dir.path("all.log")).ok().filter(|all| all == b"{\"id\":1}\n"));
 
-    let mut page = fleet("docs/cluster.md");
+    let mut page = fleet("docs/collecting.md");
     assert!(page.run("find")[0].ends_with("/logs/app"));
     assert!(page.run("recv")[0].ends_with(" {\"id\":1}"));
     page.run("copy");

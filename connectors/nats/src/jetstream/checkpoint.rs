@@ -4,7 +4,7 @@
 //! sequences. Together they give the last message that was stored, wherever a kill cuts the batch.
 //!
 //! A note is `nats1`, then LEB128 numbers: `count`, `after`, the witness's sequence and time, and for each run of messages
-//! the sequences skipped before it and its length. An empty run and the origin follow. Release cd9c335 neither writes nor reads
+//! the sequences skipped before it and its length. An empty run and the origin follow. An earlier release neither writes nor reads
 //! those two.
 
 use netchan::{Note, Timestamp};

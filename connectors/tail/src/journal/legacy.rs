@@ -1,4 +1,4 @@
-//! Reads the state that release 790cca5 has saved. Its files stay in place, and a journal takes precedence over them.
+//! Reads the state that the releases before journals have saved. Its files stay in place, and a journal takes precedence over them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

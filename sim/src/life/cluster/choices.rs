@@ -1,4 +1,4 @@
-//! The oracle for searches. Its rules are those of "Finding one channel" in docs/cluster.md.
+//! The oracle for searches. Its rules are those of "Finding one channel" in docs/membership.md.
 
 use std::collections::BTreeMap;
 
