@@ -61,7 +61,7 @@ fn the_examples_of_the_readme_print_what_it_shows() {
 
 #[test]
 fn the_examples_of_the_tutorial_print_what_it_shows() {
-    run_examples("docs/tutorial.md", 50);
+    run_examples("docs/tutorial.md", 40);
 }
 
 #[test]
@@ -75,6 +75,8 @@ fn the_examples_of_the_command_reference_print_what_it_shows() {
     run_examples("docs/sending.md", 10);
     run_examples("docs/receiving.md", 10);
     run_examples("docs/load.md", 2);
+    run_examples("docs/keys.md", 6);
+    run_examples("docs/many-channels.md", 4);
 }
 
 #[test]

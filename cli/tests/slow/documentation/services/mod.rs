@@ -1,5 +1,7 @@
 //! The recipes of `docs/services.md`. Its programs are copied here, and run as child processes that get real signals.
 
+mod mailer;
+
 use std::error::Error;
 use std::fs::{self, File};
 use std::time::Duration;
@@ -22,7 +24,6 @@ async fn service(data: &str, ledger: &str) -> Result<(), Box<dyn Error>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let node = Node::builder().data_dir(data).shared(true).start().await?;
     let worker = node.worker("mails").open().await?;
-    // As a task, it finishes its jobs during the shutdown.
     let running = tokio::spawn(worker.run(4, |job| send_mail(job.payload.to_vec())));
     let mailing = async { Ok(running.await??) };
 
@@ -92,15 +93,16 @@ fn open_shop(path: impl AsRef<std::path::Path>) -> Connection {
     database
 }
 
-#[tokio::test]
+#[test]
 #[ignore = "only runs as a child process"]
-async fn a_program_of_the_page() {
+fn a_program_of_the_page() {
     let Ok(arguments) = env::var("RECIPE") else { return };
+    let runtime = || tokio::runtime::Runtime::new().unwrap();
     let result = match arguments.split(' ').collect::<Vec<_>>()[..] {
-        ["service", data, ledger] => service(data, ledger).await,
-        ["relay", channel] => {
-            relay(&open_shop("shop.db"), &Node::builder().start().await.unwrap(), channel).await
-        }
+        ["mailer"] => mailer::run(),
+        ["service", data, ledger] => runtime().block_on(service(data, ledger)),
+        ["relay", channel] => runtime()
+            .block_on(async { relay(&open_shop("shop.db"), &Node::builder().start().await?, channel).await }),
         _ => panic!("{arguments}"),
     };
     process::exit(result.inspect_err(|error| eprintln!("{error}")).map_or(1, |()| 0));
@@ -134,6 +136,12 @@ fn run_block(dir: &TestDir, word: &str, data: &str) {
     dir.spawn_command(dir.shell(&script)).wait().success();
 }
 
+fn create_channels(dir: &TestDir, data: &str) {
+    for channel in ["mails --queue", "orders"] {
+        dir.run(&format!("create {channel} --data-dir {data}")).success();
+    }
+}
+
 fn records(dir: &TestDir, target: &str) -> Vec<String> {
     dir.run(&format!("recv {target} --from earliest --no-follow")).success().lines()
 }
@@ -149,17 +157,34 @@ fn send(dir: &TestDir, arguments: &str, lines: &[String]) {
 #[test]
 fn the_page_has_these_programs() {
     let blocks = blocks("rust");
-    assert_eq!(blocks.len(), 3);
+    let own = [include_str!("mod.rs"), include_str!("mailer.rs")].concat();
+    assert_eq!(blocks.len(), 4);
     for block in blocks {
-        assert!(include_str!("services.rs").contains(&block), "{block}");
+        assert!(own.contains(&block), "{block}");
     }
+}
+
+#[test]
+fn a_delayed_job_outlasts_the_deploy_of_the_first_program() {
+    let dir = TestDir::new();
+    run_block(&dir, "--delay", "data");
+    let [old, new] = [(); 2].map(|()| {
+        let mut version = start(&dir, "mailer");
+        version.wait_for_line("ready");
+        version
+    });
+    old.signal("TERM");
+    old.wait().success();
+    dir.run("seal mails").success();
+    new.wait().success();
+    assert_eq!(records(&dir, "mails.results"), ["hi"]);
 }
 
 #[test]
 fn deploys_on_one_data_directory_repeat_and_lose_nothing() {
     let (dir, hub_dir) = (TestDir::new(), TestDir::new());
     let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
-    run_block(&dir, "create", "data");
+    create_channels(&dir, "data");
     let mut old = start_service(&dir, "data", &hub);
     send(&dir, "mails --delay 2s", &["later".to_owned()]);
     for deploy in 0..4 {
@@ -186,7 +211,7 @@ fn an_instance_with_its_own_data_directory_ends_when_its_work_is_done() {
     let (dir, hub_dir) = (TestDir::new(), TestDir::new());
     let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
     let [old, new] = [("old", 0..200), ("new", 200..400)].map(|(data, orders)| {
-        run_block(&dir, "create", data);
+        create_channels(&dir, data);
         send(&dir, &format!("mails --delay 2s --data-dir {data}"), &[data.to_owned()]);
         send(&dir, &format!("orders --data-dir {data}"), &numbers(orders));
         start_service(&dir, data, &hub)
