@@ -106,7 +106,7 @@ fn new_record(line: String) -> NewRecord {
         return NewRecord::new(line);
     };
     tags.split(' ').fold(NewRecord::new(payload.to_owned()), |record, tag| match tag.split_once(':') {
-        Some((name, value)) => record.header(name, value.to_owned()),
+        Some((name, value)) => record.header(name, value),
         None => record.key(tag.trim_start_matches("key=").to_owned()),
     })
 }
