@@ -1,4 +1,4 @@
-//! What a store keeps of groups of workers: the state of each is stored with the cursor of its name (spec/08-disk.md).
+//! Stores the state of each group of workers with the cursor of its name (spec/08-disk.md).
 //!
 //! So a group is listed, moved, deleted and holds back retention like any cursor.
 

@@ -45,7 +45,7 @@ impl LogSender {
         }
     }
 
-    /// Whether the receiver may have got a decompressed batch, on this stream or on an earlier one.
+    /// Returns true if the receiver may have got a decompressed batch, on this stream or on an earlier one.
     pub(super) fn may_have_decompressed(&self) -> bool {
         let is_needed = |compression: Compression| compression.is_known() && !self.readable.has(compression);
         let may_now = self.filter.as_ref().is_some_and(|filter| filter.filter().may_decompress());

@@ -7,7 +7,7 @@ const SEEDS: usize = 20;
 /// No frame has this name, so the client gets all that there is.
 pub(super) const IDLE: &str = "all its work";
 
-/// What has happened to the server when the client comes back.
+/// A fault that the server suffers while the client is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     /// Only the connection was lost.

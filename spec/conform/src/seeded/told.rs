@@ -1,4 +1,4 @@
-//! What a publisher has learnt from the server's frames. It decides which faults give it a reason to fail.
+//! The state that the server's frames have reported to a publisher. It decides which faults give it a reason to fail.
 
 use crate::layouts::TABLES;
 use crate::value::{Item, NONE};
