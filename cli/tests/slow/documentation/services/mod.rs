@@ -4,6 +4,8 @@ mod mailer;
 
 use std::error::Error;
 use std::fs::{self, File};
+use std::io::Write;
+use std::ops::Range;
 use std::time::Duration;
 use std::{env, process, thread};
 
@@ -63,7 +65,9 @@ async fn book(node: &Node, ledger: &str) -> Result<(), Box<dyn Error>> {
 }
 
 async fn relay(database: &Connection, node: &Node, channel: &str) -> Result<(), Box<dyn Error>> {
-    let events = node.sender(channel).producer(ProducerId(*b"outbox of a shop")).open().await?;
+    // The note counts the rows of one database, so each database has its own producer id.
+    let producer = database.query_row("SELECT id FROM outbox_producer", [], |row| row.get(0))?;
+    let events = node.sender(channel).producer(ProducerId(producer)).open().await?;
     let mut last: i64 = match str::from_utf8(events.producer().await?.note.bytes())? {
         "" => 0,
         id => id.parse()?,
@@ -82,7 +86,10 @@ async fn relay(database: &Connection, node: &Node, channel: &str) -> Result<(), 
     }
 }
 
+/// Adds a line to the file `begun`, because a job that is interrupted and runs again has only one result.
 async fn send_mail(text: Vec<u8>) -> Result<Vec<u8>, String> {
+    let mut begun = File::options().create(true).append(true).open("begun").unwrap();
+    begun.write_all(&[&text, &b"\n"[..]].concat()).unwrap();
     sleep(Duration::from_millis(30)).await;
     Ok(text)
 }
@@ -91,6 +98,15 @@ fn open_shop(path: impl AsRef<std::path::Path>) -> Connection {
     let database = Connection::open(path).unwrap();
     database.busy_timeout(Duration::from_secs(60)).unwrap();
     database
+}
+
+fn insert(database: &Connection, events: Range<usize>) {
+    let events = numbers(events).join("'), ('");
+    database.execute_batch(&format!("INSERT INTO outbox (event) VALUES ('{events}')")).unwrap();
+}
+
+fn waiting(database: &Connection) -> i64 {
+    database.query_row("SELECT count(*) FROM outbox", [], |row| row.get(0)).unwrap()
 }
 
 #[test]
@@ -132,7 +148,7 @@ fn blocks(language: &str) -> Vec<String> {
 /// Runs the page's block of commands that has this word, on this data directory.
 fn run_block(dir: &TestDir, word: &str, data: &str) {
     let block = blocks("sh").into_iter().find(|block| block.contains(word)).unwrap();
-    let script = format!("set -e; export NETCHAN_DATA_DIR={data}\n{block}");
+    let script = format!("set -e\n{}", block.replace("--data-dir data", &format!("--data-dir {data}")));
     dir.spawn_command(dir.shell(&script)).wait().success();
 }
 
@@ -146,12 +162,21 @@ fn records(dir: &TestDir, target: &str) -> Vec<String> {
     dir.run(&format!("recv {target} --from earliest --no-follow")).success().lines()
 }
 
-fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
+fn numbers(range: Range<usize>) -> Vec<String> {
     range.map(|number| number.to_string()).collect()
 }
 
 fn send(dir: &TestDir, arguments: &str, lines: &[String]) {
     dir.run_with_stdin(&format!("send {arguments}"), (lines.join("\n") + "\n").as_bytes()).success();
+}
+
+/// The milliseconds between the sending of a job and its result.
+fn time_until_result(dir: &TestDir, data: &str, job: &str) -> u64 {
+    let [sent, done]: [u64; 2] = ["mails", "mails.results"].map(|channel| {
+        let times = records(dir, &format!("{channel} --data-dir {data} --format %s=%t{{ms}}"));
+        times.iter().find_map(|line| line.strip_prefix(&format!("{job}="))).unwrap().parse().unwrap()
+    });
+    done - sent
 }
 
 #[test]
@@ -178,6 +203,7 @@ fn a_delayed_job_outlasts_the_deploy_of_the_first_program() {
     dir.run("seal mails").success();
     new.wait().success();
     assert_eq!(records(&dir, "mails.results"), ["hi"]);
+    assert!(time_until_result(&dir, "data", "hi") >= 3000);
 }
 
 #[test]
@@ -199,11 +225,15 @@ fn deploys_on_one_data_directory_repeat_and_lose_nothing() {
     old.wait().success();
 
     assert_eq!(records(&hub_dir, "ledger"), numbers(0..400));
-    let (mut done, mut all) =
-        (records(&dir, "mails.results"), [numbers(0..400), vec!["later".into()]].concat());
-    done.sort();
-    all.sort();
-    assert_eq!(done, all);
+    let sorted = |mut lines: Vec<String>| {
+        lines.sort();
+        lines
+    };
+    let all = sorted([numbers(0..400), vec!["later".into()]].concat());
+    let begun = fs::read_to_string(dir.path("begun")).unwrap();
+    assert_eq!(sorted(begun.lines().map(String::from).collect()), all);
+    assert_eq!(sorted(records(&dir, "mails.results")), all);
+    assert!(time_until_result(&dir, "data", "later") >= 2000);
 }
 
 #[test]
@@ -220,10 +250,7 @@ fn an_instance_with_its_own_data_directory_ends_when_its_work_is_done() {
         run_block(&dir, "seal", data);
         service.wait().success();
         assert_eq!(records(&dir, &format!("mails.results --data-dir {data}")), [data]);
-        let time = |channel: &str| -> u64 {
-            records(&dir, &format!("{channel} --data-dir {data} --format %t{{ms}}"))[0].parse().unwrap()
-        };
-        assert!(time("mails.results") >= time("mails") + 2000, "the job has run before it was due");
+        assert!(time_until_result(&dir, data, data) >= 2000);
     }
 
     let booked = records(&hub_dir, "ledger").into_iter();
@@ -238,15 +265,12 @@ fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() 
     let mut node = serve(&dir, &address).0;
     let database = open_shop(dir.path("shop.db"));
     database.execute_batch(&blocks("sql")[0]).unwrap();
-    let waiting =
-        || database.query_row("SELECT count(*) FROM outbox", [], |row| row.get::<_, i64>(0)).unwrap();
 
     let (mut random, relay) = (Random(7), || start(&dir, &format!("relay {address}/events")));
     for round in 0..8 {
-        let events = numbers(round * 1000..(round + 1) * 1000).join("'), ('");
-        database.execute_batch(&format!("INSERT INTO outbox (event) VALUES ('{events}')")).unwrap();
-        let (before, relay) = (waiting(), relay());
-        wait_until("the relay's first rows", || (waiting() < before).then_some(()));
+        insert(&database, round * 1000..(round + 1) * 1000);
+        let (before, relay) = (waiting(&database), relay());
+        wait_until("the relay's first rows", || (waiting(&database) < before).then_some(()));
         thread::sleep(Duration::from_micros(random.below(5000)));
         if round % 3 == 2 {
             node.kill();
@@ -255,8 +279,33 @@ fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() 
         relay.kill();
     }
     let _relay = relay();
-    wait_until("an empty outbox", || (waiting() == 0).then_some(()));
+    wait_until("an empty outbox", || (waiting(&database) == 0).then_some(()));
     assert_eq!(records(&dir, "events"), numbers(0..8000));
+}
+
+#[test]
+fn no_row_is_skipped_in_a_second_database_or_after_a_restore() {
+    let hub_dir = TestDir::new();
+    let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
+    let [create, renew] = <[String; 2]>::try_from(blocks("sql")).unwrap();
+    let [first, second, restored] = [(); 3].map(|()| TestDir::new());
+    let send_through = |dir: &TestDir, events: Range<usize>| {
+        let database = open_shop(dir.path("shop.db"));
+        insert(&database, events);
+        let relay = start(dir, &format!("relay {hub}/events"));
+        wait_until("an empty outbox", || (waiting(&database) == 0).then_some(()));
+        relay.kill();
+    };
+
+    for dir in [&first, &second] {
+        open_shop(dir.path("shop.db")).execute_batch(&create).unwrap();
+    }
+    fs::copy(first.path("shop.db"), restored.path("shop.db")).unwrap();
+    send_through(&first, 0..10);
+    send_through(&second, 10..15);
+    open_shop(restored.path("shop.db")).execute_batch(&renew).unwrap();
+    send_through(&restored, 15..20);
+    assert_eq!(records(&hub_dir, "events"), numbers(0..20));
 }
 
 /// The image has nothing but the program, so this gives it no other variables.
