@@ -18,7 +18,7 @@ use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{AsRecord, ChannelName, Epoch, LogOptions, Offset, ProducerId, Timestamp};
 use netchan_suite::free_port;
 
-use crate::program::{Process, Random, TestDir, assert_same, wait_until};
+use crate::program::{Process, Random, TestDir, assert_same, has_line_with, wait_until};
 use crate::sigkill::{kill_randomly, kills};
 
 /// Rotated files that are kept.
@@ -125,6 +125,14 @@ fn each_line_arrives_once(dir: &TestDir, target: &str, mut round: impl FnMut(u64
     last.wait().code(143);
     let info = dir.run(&format!("recv {target} --from earliest --no-follow")).success().stdout;
     assert_same(&info, &logger.content(), "nothing came twice");
+}
+
+/// Asks for the lag until a line of the answer has all `parts`. The thread that answers may learn of an acknowledgement later than the test does.
+pub(crate) fn ask_until(sender: &Process, parts: &[&str]) {
+    wait_until(&format!("a lag with {parts:?}"), || {
+        sender.signal("USR1");
+        has_line_with(&sender.stderr(), parts).then_some(())
+    });
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::time::Duration;
 
-use crate::follow::{after_losses, wait_until_saved};
+use crate::follow::{after_losses, ask_until, wait_until_saved};
 use crate::program::{Output, Process, TestDir, has_line_with};
 
 fn follow(dir: &TestDir, words: &str) -> Process {
@@ -174,12 +174,10 @@ fn a_signal_asks_how_far_the_channel_is_behind_the_files() {
     fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
     append(&dir, "app.log", b"two\nthr");
     sender.wait_for_stdout(4);
-    sender.signal("USR1");
-    sender.wait_for_line_with(&["app.log", " 3 B"]);
+    ask_until(&sender, &["app.log", " 3 B"]);
     append(&dir, "app.log", b"ee\n");
     sender.wait_for_stdout(6);
-    sender.signal("USR1");
-    sender.wait_for_line_with(&["app.log", " all "]);
+    ask_until(&sender, &["app.log", " all "]);
     stop(sender);
 }
 
@@ -472,10 +470,9 @@ fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
 fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
     let dir = TestDir::new();
     append(&dir, "app.log", b"broken\n{\"id\":1}\n");
-    let mut sender = dir.spawn("send app --follow app.log --key-field id --skip-invalid --acks");
+    let sender = dir.spawn("send app --follow app.log --key-field id --skip-invalid --acks");
     sender.wait_for_stdout(2);
-    sender.signal("USR1");
-    sender.wait_for_line_with(&["app.log", " 1 invalid"]);
+    ask_until(&sender, &["app.log", " 1 invalid"]);
     stop(sender);
 }
 

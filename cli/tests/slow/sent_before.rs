@@ -2,7 +2,7 @@
 
 use crate::cursors::serve;
 use crate::disks::shell;
-use crate::follow::{after_losses, wait_until_saved};
+use crate::follow::{after_losses, ask_until, wait_until_saved};
 use crate::program::{Process, TestDir, has_line_with};
 
 fn run(dir: &TestDir, script: &str) -> String {
@@ -375,8 +375,7 @@ fn a_sender_that_was_suspended_says_that_rotated_files_may_be_lost() {
     sender.wait_for_line("a.log.1");
     wait_for(&dir, "1 3 4");
     assert_eq!(after_losses(&dir, "x"), ["3"]);
-    sender.signal("USR1");
-    sender.wait_for_line_with(&["a.log", " all ", "lost"]);
+    ask_until(&sender, &["a.log", " all ", "lost"]);
 }
 
 #[test]
