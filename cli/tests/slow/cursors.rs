@@ -190,7 +190,9 @@ fn answered(err: &str) -> Option<u64> {
 #[test]
 fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_and_no_others() {
     let dir = TestDir::new();
-    let lines = 200_000 + kills() * 20_000;
+    // Each round starts so far behind the end, because a faster machine receives more before the kill.
+    const BEHIND: u64 = 700_000;
+    let mut lines = BEHIND;
     let (mut node, address) = node(&dir, lines);
     let mut random = Random(0x6375_7273);
     let (mut stands, mut moved, mut answers, mut before_commit) = (0, 0, 0, 0);
@@ -243,7 +245,9 @@ fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_an
         answers += u64::from(answered(&err).is_some());
         before_commit += u64::from(now < stands + whole);
         stands = now;
-        assert!(stands < lines, "there are too few records for so many kills");
+        assert!(stands < lines, "round {round}: the receiver was at the end before the kill");
+        dir.run_with_stdin("send x", &numbers(lines..stands + BEHIND)).success();
+        lines = stands + BEHIND;
         let _ = fs::remove_file(&out);
     }
     println!("{} kills: {moved} moved, {answers} were answered, {before_commit} lost a commit", kills());
