@@ -1,3 +1,3 @@
 # Records are acknowledged as durable without a sync.
 # in store/src/log
-s/|| file\.sync())/|| { let _ = file; Ok(()) })/
+s/|| log\.sync_segment(&\*\*file))/|| { let _ = file; Ok::<(), WriteFailure>(()) })/

@@ -4,6 +4,7 @@
 //! use it, and can end a process between two operations of a commit.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -251,6 +252,12 @@ impl DiskFile for MortalFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.life.spend()?;
         self.file.set_len(len)
+    }
+
+    fn drop_cached(&self, bytes: Range<u64>) {
+        if self.life.check().is_ok() {
+            self.file.drop_cached(bytes);
+        }
     }
 
     fn sync(&self) -> io::Result<()> {

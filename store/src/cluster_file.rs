@@ -54,6 +54,7 @@ impl ClusterFile {
         }
         let temporary = path.with_extension("tmp");
         let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&temporary)?;
+        crate::files::inherit_owner(&temporary);
         file.write_all(text.as_bytes())?;
         crate::os::sync_all(&file)?;
         crate::os::retry_while_in_use(|| fs::rename(&temporary, &path))

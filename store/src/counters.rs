@@ -1,6 +1,5 @@
 //! Counts what the logs of a store do while it is open. A log adds to the counters once per group or sync, not per record.
 
-use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use netchan_proto::wire::Counter;
@@ -34,11 +33,11 @@ impl Counters {
     }
 
     /// Runs `sync`, and counts it with its duration.
-    pub(crate) fn time_sync(
+    pub(crate) fn time_sync<E>(
         &self,
         clock: &dyn Clock,
-        sync: impl FnOnce() -> io::Result<()>,
-    ) -> io::Result<()> {
+        sync: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
         let before = clock.now();
         sync()?;
         let nanos = u64::try_from(clock.now().since(before).as_nanos()).unwrap_or(u64::MAX);

@@ -59,6 +59,13 @@ pub enum StoreError {
         /// The name with which it begins, such as `NCMETA04`.
         format: String,
     },
+    /// The data directory has a commit journal that belongs to other segments. Nothing was changed, and trying again does not help.
+    #[error(
+        "the commit journal does not belong to the other files, as when a backup was unpacked over the directory of a node that had \
+         crashed; nothing was changed. Restore the backup into an empty directory. If the backup itself has this journal, remove \
+         journal.0 and journal.1"
+    )]
+    ForeignJournal,
     /// The store is closed, or the channel was deleted. Nothing was changed.
     #[error("the store or the channel is closed; nothing was changed")]
     Closed,
@@ -301,6 +308,11 @@ pub enum LogError {
         /// The disk's error.
         source: Arc<io::Error>,
     },
+    /// Another node may have taken the bucket over, and have newer records. Ask that one, or try again.
+    #[error(
+        "this node cannot know that it still owns its bucket, and another may have newer records; try again"
+    )]
+    NotOwner,
     /// The channel has no index of its keys.
     #[error("{NO_INDEX}")]
     NoIndex,

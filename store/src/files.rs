@@ -1,4 +1,4 @@
-//! Files outside the data directory, for the other crates of this project. This is no public API.
+//! Files that are not part of a log, for the other crates of this project. This is no public API.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -19,12 +19,20 @@ pub fn read_settings(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns true if `syncfs` makes the files of this directory durable, and reports a failure. Linux does not pass it on to FUSE, and hides
-/// write errors from it before version 5.8.
+/// As root, gives something new in a data directory the owner of that. Otherwise a look with `sudo` would lock the node's user out.
+pub fn inherit_owner(path: &Path) {
+    // Where root cannot do this, as on a share that maps it to another user, it has created nothing as root either.
+    if let Err(error) = crate::os::inherit_owner(path) {
+        tracing::debug!(path = %path.display(), %error, "cannot give a file the owner of its directory");
+    }
+}
+
+/// Returns true if `syncfs` makes the files of this directory durable, and reports a failure. Linux does not pass it on to FUSE. It hides
+/// write errors from it on overlayfs, and everywhere before version 5.8.
 #[cfg(target_os = "linux")]
 pub fn has_reliable_syncfs(dir: impl std::os::fd::AsFd) -> bool {
-    let is_local = rustix::fs::fstatfs(dir).is_ok_and(|stat| crate::os::is_local(&stat));
-    is_local && reports_sync_errors(&rustix::system::uname().release().to_string_lossy())
+    let is_plain = rustix::fs::fstatfs(dir).is_ok_and(|stat| crate::os::is_plain(&stat));
+    is_plain && reports_sync_errors(&rustix::system::uname().release().to_string_lossy())
 }
 
 #[cfg(target_os = "linux")]

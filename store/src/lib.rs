@@ -45,6 +45,7 @@ pub mod files;
 mod offline;
 mod quarantine;
 
+mod activity;
 mod clock;
 mod cluster_file;
 mod counters;

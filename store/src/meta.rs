@@ -153,8 +153,10 @@ pub(crate) fn partition_count(options: &LogOptions) -> Option<Partitions> {
     options.partitions.and_then(|count| Partitions::new(count.get()).ok())
 }
 
-pub(crate) fn encode_node(id: NodeId) -> Vec<u8> {
-    seal([&NODE_MAGIC[..], &id.0].concat())
+/// It `is_marked` while there is a commit journal.
+pub(crate) fn encode_node(id: NodeId, is_marked: bool) -> Vec<u8> {
+    let magic = if is_marked { MARKED_NODE_MAGIC } else { NODE_MAGIC };
+    seal([&magic[..], &id.0].concat())
 }
 
 pub(crate) fn decode_node(bytes: &[u8]) -> Option<NodeId> {
@@ -162,17 +164,18 @@ pub(crate) fn decode_node(bytes: &[u8]) -> Option<NodeId> {
     Some(NodeId(bytes.get(8..)?.try_into().ok()?))
 }
 
-pub(crate) fn is_node_marked(disk: &dyn Disk) -> Result<bool, StoreError> {
-    Ok(read_small(disk, "node")?.is_some_and(|bytes| unseal(&bytes, MARKED_NODE_MAGIC).is_some()))
+/// Returns whether `node` tells of a commit journal; `None` if it is missing or damaged.
+pub(crate) fn node_mark(disk: &dyn Disk) -> Result<Option<bool>, StoreError> {
+    let intact = read_small(disk, "node")?.filter(|bytes| decode_node(bytes).is_some());
+    Ok(intact.map(|bytes| bytes.starts_with(&MARKED_NODE_MAGIC)))
 }
 
 /// Durably sets whether `node` tells of a commit journal, unless it is missing or damaged.
 pub(crate) fn mark_node(disk: &dyn Disk, is_marked: bool) -> Result<(), StoreError> {
     let Some(found) = read_small(disk, "node")? else { return Ok(()) };
-    let magic = if is_marked { MARKED_NODE_MAGIC } else { NODE_MAGIC };
-    match decode_node(&found).filter(|_| !found.starts_with(&magic)) {
-        Some(id) => replace(disk, "", "node", &seal([&magic[..], &id.0].concat())),
-        None => Ok(()),
+    match decode_node(&found).map(|id| encode_node(id, is_marked)) {
+        Some(wanted) if wanted != found => replace(disk, "", "node", &wanted),
+        _ => Ok(()),
     }
 }
 
@@ -410,7 +413,7 @@ mod tests {
     // NC-DSK-010, NC-DSK-011
     #[test]
     fn every_flipped_bit_and_every_truncation_of_a_small_file_is_detected() {
-        for good in [meta().encode(), old_meta(), old_meta_2(), encode_node(NodeId([3; 16]))] {
+        for good in [meta().encode(), old_meta(), old_meta_2(), encode_node(NodeId([3; 16]), false)] {
             for bit in 0..good.len() * 8 {
                 let mut bad = good.clone();
                 bad[bit / 8] ^= 1 << (bit % 8);

@@ -61,6 +61,7 @@ impl Standby {
         // It gets its name only when it is complete and locked.
         let new = path.with_extension(format!("new{}", std::process::id()));
         let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&new)?;
+        crate::files::inherit_owner(&new);
         let of_pattern = |(pattern, settings): &(Pattern, Settings)| {
             format!("for {pattern} {}\n", numbers(settings).join(" "))
         };

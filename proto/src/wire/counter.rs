@@ -130,6 +130,7 @@ counters! {
     LOGS_FAILED logs_failed = 0x0043, Counter, Count, "Logs that failed because of a write or sync error.";
     JOURNAL_ROUNDS journal_rounds = 0x0044, Counter, Count, "Syncs of the commit journal, each of which serves the logs that were due.";
     JOURNAL_CHECKPOINTS journal_checkpoints = 0x0045, Counter, Count, "Checkpoints that have synced the segments with records in the commit journal.";
+    DISK_WAIT disk_wait = 0x0046, Gauge, Nanos, "Time for which the oldest unfinished write or sync has been waiting for the disk, in whole seconds.";
     CHANNELS channels = 0x0050, Gauge, Count, "Channels of the node.";
     LOGS_OPEN logs_open = 0x0051, Gauge, Count, "Channels whose log is open.";
     BYTES_ON_DISK bytes_on_disk = 0x0052, Gauge, Bytes, "Disk space used by the channels.";

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netchan_proto::batch::known_headers::DELETED;
 use netchan_proto::wire::{Lookup, Select};
 use netchan_proto::{Keys, NewRecord, Offset, Record};
-use netchan_store::Log;
+use netchan_store::{Log, Store};
 
 use super::oracle::records;
 
@@ -67,6 +67,12 @@ pub(super) fn wrong_answer(log: &Log) -> Result<Option<String>, Box<dyn Error>> 
         }
     }
     Ok(None)
+}
+
+/// Returns true if some open log answers a lookup without waiting.
+pub(super) fn answers_at_once(store: &Store) -> bool {
+    let mut logs = store.names().into_iter().filter_map(|(_, name)| store.get_open(&name));
+    logs.any(|log| log.try_lookup(&Lookup::new(log.name().clone(), Select::Newest("0".into()))).is_some())
 }
 
 /// Returns the records of all pages, and the end for which they stand.

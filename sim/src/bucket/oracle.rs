@@ -97,6 +97,11 @@ impl Oracle {
         self.facts.push((term, log, fact));
     }
 
+    /// The latest term in which something was acknowledged.
+    pub(super) fn newest_term(&self) -> u64 {
+        self.facts.iter().map(|(term, ..)| *term).max().unwrap_or(0)
+    }
+
     pub(super) fn may_truncate(&mut self, log: LogId, before: Offset) {
         let known = self.maybe_truncated.entry(log).or_default();
         *known = before.max(*known);

@@ -70,6 +70,9 @@ impl Program {
             (Some(error), _) => return Err(format!("host {}: {error}", self.host)),
             // The bucket is away, or a later owner has deleted the object. The restores show if any is missing.
             (None, Err(error)) if matches!(error.downcast_ref(), Some(LogError::Io { .. })) => "failed reads",
+            (None, Err(error)) if matches!(error.downcast_ref(), Some(LogError::NotOwner)) => {
+                "lookups of owners that are cut off"
+            }
             (None, outcome) => return outcome.map_err(|error| format!("host {}: {error}", self.host)),
         };
         world.note(self.host, what);
@@ -160,7 +163,24 @@ impl Program {
         }
     }
 
+    /// An owner that wakes up after its successor has acknowledged something must answer no lookup.
+    fn check_deposed(&self, simulation: &Simulation, store: &Store) {
+        let is_safe = lock(&simulation.world).mode == BucketMode::Safe;
+        if !is_safe || lock(&simulation.oracle).newest_term() <= self.term {
+            return;
+        }
+        let answers = keys::answers_at_once(store);
+        let mut world = lock(&simulation.world);
+        world.note(self.host, "lookups of deposed owners");
+        if answers {
+            world.violate(format!("host {} answers a lookup after its term {}", self.host, self.term));
+        }
+    }
+
     fn work(&mut self, simulation: &Simulation, store: &Store) -> Outcome {
+        if simulation.has_keys {
+            self.check_deposed(simulation, store);
+        }
         if self.random.u8(..3) == 0 {
             self.change(simulation, store)?;
         }

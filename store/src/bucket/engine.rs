@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netchan_proto::Instant;
 use netchan_proto::bucket::{
-    BucketError, BucketRole, BucketStatus, Event, Journal, Manifest, Reply, Request, RequestId,
+    BucketError, BucketRole, BucketStatus, Event, Journal, Manifest, Reply, Request, RequestId, Stage,
 };
 
 use super::follower::{Follower, Goal};
@@ -68,7 +68,8 @@ impl Engine {
             let source = BucketError::Refused(format!("its URL has more than {MAX_URL} bytes"));
             return Err(StoreError::Bucket { url: status.url, source });
         }
-        let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
+        let (lock, clock) = (lock_directory(&*disk)?, Arc::clone(&options.clock));
+        let tracker = Arc::new(Tracker::new(status, options.local_size, lock, wake, pump, clock));
         // The comparison with the bucket would take records that only the commit journal has for missing.
         journal::Journal::replay(&*disk, journal::read(&*disk)?)?;
         let mut journal = match goal {
@@ -127,6 +128,8 @@ impl Engine {
         if !self.role.is_final() {
             self.journal.set_time(self.options.clock.now());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
+            let is_sending = matches!(self.journal.stage(), Stage::Claiming | Stage::Appending);
+            self.tracker.lease().set_sending(is_sending);
             self.describe(now);
             self.enter(role);
         }
@@ -141,6 +144,9 @@ impl Engine {
     fn handle_events(&mut self, now: Instant) -> Result<(), BucketError> {
         while let Some(event) = self.journal.poll_event() {
             let manifest = self.journal.manifest();
+            if matches!(event, Event::Claimed | Event::Appended) {
+                self.tracker.announce(|_| self.tracker.lease().renew(self.options.takeover));
+            }
             match (event, &mut self.side) {
                 (Event::Failed(error), _) => return Err(error),
                 (Event::CaughtUp, Side::Follower(follower)) => follower.handle_caught_up(manifest)?,

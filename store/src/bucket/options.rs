@@ -111,7 +111,7 @@ impl BucketOptions {
         self
     }
 
-    /// Sets the clock of the history, for simulations.
+    /// Sets the clock of the history and of the owner's lease, for simulations.
     #[doc(hidden)]
     pub fn clock(self, clock: Arc<dyn Clock>) -> BucketOptions {
         BucketOptions { clock, ..self }

@@ -15,6 +15,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use crate::error::is_short_of_space;
+use crate::files::inherit_owner;
 use crate::os;
 
 /// The time for which a writer relies on having found no file.
@@ -82,6 +83,7 @@ impl Fence {
             os::sync_data(&file)
         });
         if is_new {
+            inherit_owner(&path);
             std::thread::sleep(2 * LOOK_INTERVAL);
         }
         match raised {
@@ -94,6 +96,12 @@ impl Fence {
     /// Fails changes once another writer has raised a fence.
     pub(super) fn watch(&self, lock_file: &Path) {
         self.set(lock_file, Claim::NoFile { since: Instant::now(), due: AtomicU64::new(0) });
+    }
+
+    /// Returns true if this writer has put its number there.
+    pub(super) fn is_raised(&self) -> bool {
+        let owner = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        owner.as_ref().is_some_and(|owner| matches!(owner.claim, Claim::Number(_)))
     }
 
     pub(super) fn lower(&self) {

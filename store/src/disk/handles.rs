@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
@@ -155,6 +156,13 @@ impl DiskFile for Handle {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.with(|file| file.set_len(len))
+    }
+
+    fn drop_cached(&self, bytes: Range<u64>) {
+        let _ = self.with(|file| {
+            file.drop_cached(bytes);
+            Ok(())
+        });
     }
 
     fn sync(&self) -> io::Result<()> {

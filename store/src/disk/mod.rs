@@ -8,6 +8,7 @@ mod fence;
 mod handles;
 pub(crate) mod read;
 mod real;
+pub(crate) mod reload;
 mod sim;
 
 use std::fmt;
@@ -113,6 +114,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn check_owner(&self) -> io::Result<()> {
         Ok(())
     }
+    /// Returns true if another program may take the directory although this one has its lock.
+    #[doc(hidden)]
+    fn is_shared(&self) -> bool {
+        false
+    }
     /// The length that no file can exceed, as a limit of this process says. `None` without a limit.
     fn max_file_len(&self) -> Option<u64> {
         None
@@ -173,6 +179,9 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn start_writeback(&self, _bytes: Range<u64>) -> io::Result<()> {
         Ok(())
     }
+    /// Has the system forget the pages in this range that it believes to be on the disk, so that the next read shows what the disk has.
+    /// The default does nothing, which is enough where a failed write can simply be made again. A wrapper must pass it on.
+    fn drop_cached(&self, _bytes: Range<u64>) {}
     /// Makes all writes through this handle durable, and the file's length.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use super::fence::Fence;
 use super::handles::Handles;
 use super::{Disk, DiskFile, DiskLock, Open, Space};
+use crate::files::inherit_owner;
 use crate::os;
 
 /// The most buffers that one pwritev takes (IOV_MAX of Linux and the BSDs).
@@ -33,7 +34,8 @@ impl fmt::Debug for RealDisk {
 
 impl RealDisk {
     /// The data directory `root`. Creates it and its parents if they are missing, durably, and so that only this user can open them. A
-    /// directory that exists keeps its permissions. The files in it are this user's alone, too. On Windows, new files and
+    /// directory that exists keeps its permissions. The files in it are this user's alone, too; those that root creates get the
+    /// directory's owner. On Windows, new files and
     /// directories inherit the access control list of their parent instead.
     ///
     /// # Errors
@@ -72,9 +74,10 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn create_dir(&self, path: &str) -> io::Result<()> {
-        match os::dir_builder().create(self.root.join(path)) {
+        let path = self.root.join(path);
+        match os::dir_builder().create(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            other => other,
+            created => created.inspect(|()| inherit_owner(&path)),
         }
     }
 
@@ -97,10 +100,12 @@ impl Disk for RealDisk {
             self.fence.check()?;
         }
         self.handles.open(path, how, || {
-            Ok(Arc::new(RealFile(
-                os::retry_while_in_use(|| options.open(self.root.join(path)))?,
-                self.fence.clone(),
-            )))
+            let path = self.root.join(path);
+            let file = os::retry_while_in_use(|| options.open(&path))?;
+            if how == Open::CreateNew {
+                inherit_owner(&path);
+            }
+            Ok(Arc::new(RealFile(file, self.fence.clone())))
         })
     }
 
@@ -153,6 +158,10 @@ impl Disk for RealDisk {
         self.fence.check()
     }
 
+    fn is_shared(&self) -> bool {
+        self.fence.is_raised()
+    }
+
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
         let dir = os::lockable_dir(&self.root)?;
         let path = self.root.join(path);
@@ -165,7 +174,12 @@ impl Disk for RealDisk {
         } else {
             let mut options = os::lock_file_options();
             options.read(true).write(true).create(true).truncate(false);
-            (Some(options.open(&path)?), File::try_lock)
+            let is_new = !path.exists();
+            let file = options.open(&path)?;
+            if is_new {
+                inherit_owner(&path);
+            }
+            (Some(file), File::try_lock)
         };
         // Not every file system can lock a directory.
         if let Some(Err(TryLockError::WouldBlock)) = dir.as_ref().map(lock) {
@@ -288,6 +302,11 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn start_writeback(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
         os::start_writeback(&self.0, bytes)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn drop_cached(&self, bytes: std::ops::Range<u64>) {
+        os::drop_cached(&self.0, bytes);
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -8,10 +8,12 @@ use netchan_proto::batch::{BatchHeader, HEADER_LEN};
 use netchan_proto::bucket::{FileKind, FileName};
 use netchan_proto::{LogId, Offset};
 
+use super::suspects::Suspects;
 use crate::disk::read::read_exactly;
+use crate::disk::reload::reload;
 use crate::disk::{Disk, DiskFile, Open, if_found};
 use crate::meta::{TRASH, failed};
-use crate::{Commit, StoreError, parallel};
+use crate::{StoreError, parallel};
 
 /// A batch, and its place in its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,10 @@ impl Entries {
         self.0.get(&log).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn logs(&self) -> impl ExactSizeIterator<Item = LogId> {
+        self.0.keys().copied()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -60,14 +66,14 @@ impl Entries {
         self.0.values_mut().for_each(|entries| entries.sort_by_key(|entry| (entry.segment, entry.pos)));
     }
 
-    /// Writes all entries to their segments, durably. The error has those of the logs for which that has failed.
-    pub(super) fn write_back(&self, disk: &dyn Disk, commit: Commit) -> Result<(), (Entries, StoreError)> {
+    /// Calls `write` with the entries of each log, in so many threads. The error has those of the logs for which that has failed.
+    pub(super) fn write_back(
+        &self,
+        threads: usize,
+        write: impl Fn(LogId, &[Entry]) -> Result<(), StoreError> + Sync,
+    ) -> Result<(), (Entries, StoreError)> {
         let logs: Vec<_> = self.0.iter().collect();
-        let results = parallel::map(commit, &logs, |(log, entries)| {
-            by_segment(**log, entries)
-                .try_for_each(|(file, entries)| write_durably(disk, file, entries))
-                .err()
-        });
+        let results = parallel::map(threads, &logs, |(log, entries)| write(**log, entries).err());
         let (mut left, mut first) = (Entries::default(), None);
         for ((log, entries), error) in logs.into_iter().zip(results).filter(|(_, error)| error.is_some()) {
             left.0.insert(*log, entries.clone());
@@ -125,37 +131,70 @@ fn write(file: &dyn DiskFile, entries: &[Entry]) -> io::Result<()> {
     })
 }
 
-/// Writes the entries that a log's segments lack, without a sync. A full disk may refuse to replace bytes, so the others are left alone.
-pub(super) fn restore(disk: &dyn Disk, log: LogId, entries: &[Entry]) -> Result<(), StoreError> {
+/// Runs `change` on a segment, and returns false if that is missing. It is never created: it was removed with its records.
+fn change_segment(
+    disk: &dyn Disk,
+    name: FileName,
+    change: impl Fn(&dyn DiskFile) -> io::Result<()>,
+) -> Result<bool, StoreError> {
+    // A deletion that has failed may still be undone.
+    for path in [name.to_string(), format!("{}{TRASH}/{}", name.dir(), name.kind)] {
+        let changed = disk.open(&path, Open::Write).and_then(|file| change(&*file));
+        if if_found(changed).map_err(failed("writing records of the commit journal to", &path))?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Writes the entries that a log's segments lack, and does not make them durable. A full disk may refuse to replace bytes, so the others
+/// are left alone. Nobody else may write to the log meanwhile.
+pub(super) fn restore(
+    disk: &dyn Disk,
+    log: LogId,
+    entries: &[Entry],
+    is_suspect: bool,
+) -> Result<(), StoreError> {
     for (name, entries) in by_segment(log, entries) {
-        let path = name.to_string();
-        let restored = disk.open(&path, Open::Write).and_then(|file| {
-            let compared = compare(&*file, log, entries);
-            if compared.is_complete { Ok(()) } else { write(&*file, compared.valid) }
-        });
-        if_found(restored).map_err(failed("writing records of the commit journal to", &path))?;
+        change_segment(disk, name, |file| {
+            if is_suspect {
+                // Its error says nothing that the reload does not find.
+                let _ = file.sync();
+                reload(file, entries[0].pos)?;
+            }
+            let compared = compare(file, log, entries);
+            if compared.is_complete { Ok(()) } else { write(file, compared.valid) }
+        })?;
     }
     Ok(())
 }
 
-/// Never creates a segment: a missing one was removed with its records.
-fn write_durably(disk: &dyn Disk, name: FileName, entries: &[Entry]) -> Result<(), StoreError> {
-    let dir = name.dir();
-    // A deletion that has failed may still be undone.
-    for path in [name.to_string(), format!("{dir}{TRASH}/{}", name.kind)] {
-        let written = disk.open(&path, Open::Write).and_then(|file| {
-            let valid = compare(&*file, name.log, entries).valid;
+/// Writes all entries of a log to its segments, and syncs those.
+pub(super) fn write_durably(
+    disk: &dyn Disk,
+    log: LogId,
+    entries: &[Entry],
+    suspects: &Suspects,
+) -> Result<(), StoreError> {
+    for (name, entries) in by_segment(log, entries) {
+        let exists = change_segment(disk, name, |file| {
+            let valid = compare(file, log, entries).valid;
             if valid.len() < entries.len() {
-                tracing::error!(path, "leaving records of the commit journal out: an earlier release has written others in their place");
+                tracing::error!(path = %name, "leaving records of the commit journal out: an earlier release has written others in their place");
             }
-            write(&*file, valid).and_then(|()| file.sync())
-        });
-        if if_found(written).map_err(failed("writing records of the commit journal to", &path))?.is_some() {
-            return Ok(());
+            write(file, valid)?;
+            suspects.sync(log, file)
+        })?;
+        if !exists {
+            // Otherwise a power cut could bring the segment back without its entries.
+            sync_removal(disk, &name.dir())?;
         }
     }
-    // Otherwise a power cut could bring the segment back without its entries.
-    match if_found(disk.sync_dir(&dir)).map_err(failed("syncing", &dir))? {
+    Ok(())
+}
+
+fn sync_removal(disk: &dyn Disk, dir: &str) -> Result<(), StoreError> {
+    match if_found(disk.sync_dir(dir)).map_err(failed("syncing", dir))? {
         Some(()) => Ok(()),
         None => disk.sync_dir("channels").map_err(failed("syncing", "channels")),
     }

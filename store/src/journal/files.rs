@@ -1,6 +1,7 @@
 //! The journal's two files, and the mark in `node` that keeps earlier releases out while they exist.
 
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -28,9 +29,10 @@ pub(super) fn max_len() -> u64 {
     (ROUNDS_AT + sizes.journal + 4 * sizes.round_logs * MAX_SHARED_COMMIT + growth()) as u64
 }
 
-/// It is open only during a round. That costs little beside the sync, and leaves the logs all descriptors that the process has.
 pub(super) struct JournalFile {
     path: &'static str,
+    /// See [`open`](Self::open).
+    kept_open: Option<Arc<dyn DiskFile>>,
     salt: u64,
     /// The end of its rounds, and that of the file.
     pos: usize,
@@ -40,6 +42,19 @@ pub(super) struct JournalFile {
 impl JournalFile {
     pub(super) fn path(&self) -> &'static str {
         self.path
+    }
+
+    /// Opens the file for one round. That costs little beside the sync, and leaves the logs all descriptors that the process has. On
+    /// Windows it stays open, since a virus scanner makes each closing take milliseconds.
+    pub(super) fn open(&mut self, disk: &dyn Disk) -> io::Result<Arc<dyn DiskFile>> {
+        if let Some(file) = &self.kept_open {
+            return Ok(Arc::clone(file));
+        }
+        let file = disk.open(self.path, Open::Write)?;
+        if cfg!(windows) {
+            self.kept_open = Some(Arc::clone(&file));
+        }
+        Ok(file)
     }
 
     pub(super) fn salt(&self) -> u64 {
@@ -76,7 +91,7 @@ impl JournalFile {
 pub(super) fn create(disk: &dyn Disk, salts: &mut fastrand::Rng) -> Result<[JournalFile; 2], StoreError> {
     meta::mark_node(disk, true)?;
     let mut create = |path| {
-        let mut file = JournalFile { path, salt: 0, pos: ROUNDS_AT, len: ROUNDS_AT };
+        let mut file = JournalFile { path, kept_open: None, salt: 0, pos: ROUNDS_AT, len: ROUNDS_AT };
         file.reset(disk, Open::CreateNew, salts.u64(1..)).map(|()| file)
     };
     let files = [create(PATHS[0])?, create(PATHS[1])?];
@@ -100,7 +115,7 @@ fn sync_entries(disk: &dyn Disk) -> Result<(), StoreError> {
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(super) entries: Entries,
-    has_files: bool,
+    pub(crate) has_files: bool,
     pub(crate) damage: Vec<Damage>,
 }
 
@@ -128,7 +143,7 @@ impl Damage {
     }
 }
 
-/// Reads both files. Takes no lock and changes nothing.
+/// Reads both files, and fails if they belong to other segments. Takes no lock and changes nothing.
 pub(crate) fn read(disk: &dyn Disk) -> Result<Found, StoreError> {
     read_with(disk, |file, len| Ok((read_exactly(file, 0, len)?, None)))
 }
@@ -168,8 +183,17 @@ fn read_with(
         found.damage.extend(decoded.damaged_at.or(unreadable).map(|byte| Damage { path, byte, contents }));
         found.has_files = true;
     }
+    if found.has_files && is_foreign(disk)? {
+        return Err(StoreError::ForeignJournal);
+    }
     found.entries.sort();
     Ok(found)
+}
+
+/// The files exist only while `node` is marked. So one without the mark is from another time, and the segments are likely to be too.
+fn is_foreign(disk: &dyn Disk) -> Result<bool, StoreError> {
+    // In this order: a store that runs beside a reader removes the files before the mark.
+    Ok(meta::node_mark(disk)? == Some(false) && PATHS.iter().any(|path| disk.size(path).is_ok()))
 }
 
 /// Takes what an earlier process has left, and keeps a copy of a damaged file. Also returns whether anything is to be removed.
@@ -178,8 +202,5 @@ pub(super) fn take_over(disk: &dyn Disk, found: Found) -> Result<(Entries, bool)
         let copy = damage.keep_copy(disk).unwrap_or_else(|error| format!("none: {error}"));
         tracing::error!(damage.path, damage.byte, copy, "{}", Damage::WHAT);
     }
-    if found.has_files {
-        meta::mark_node(disk, true)?; // somebody may have removed `node`
-    }
-    Ok((found.entries, found.has_files || meta::is_node_marked(disk)?))
+    Ok((found.entries, found.has_files || meta::node_mark(disk)? == Some(true)))
 }

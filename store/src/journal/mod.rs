@@ -2,7 +2,8 @@
 //!
 //! In a round, each log writes its batches to its segment and does not sync it. One write then adds all of them to the journal, and one
 //! sync makes them durable. A checkpoint later writes them to their segments again and syncs those. Writing again is what lets a log
-//! close a file that it has not synced: the system may forget that it failed to write such a file.
+//! close a file that it has not synced: the system may forget that it failed to write such a file. Where it may have failed, the log is
+//! [suspect](suspects), and its segments are first read from the disk again.
 //!
 //! An entry only says which bytes belong where, and no place is used twice. So entries can be written again at any time and in any
 //! order. What a start finds in the journal simply waits for the next checkpoint, and a log that is opened sooner [restores](Journal::restore)
@@ -22,14 +23,18 @@
 //! | `format` | the bytes of a journal's file |
 //! | `files` | the two files, and the mark in `node` that keeps earlier releases out while they exist |
 //! | `overlay` | a disk that reads segments together with their entries, and changes nothing |
+//! | `suspects` | the logs whose segments the system may have failed to write |
 //!
-//! Locks are taken in the order `checkpointing`, a log's writer, `files`, `pending`.
+//! Locks are taken in the order `checkpointing`, a channel's slot, a log's writer, `files`, `pending`.
 
 mod entries;
 mod files;
 mod format;
 mod overlay;
+mod suspects;
 
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -41,12 +46,13 @@ pub(crate) use self::entries::Entry;
 use self::files::JournalFile;
 pub(crate) use self::files::{Damage, Found, read, salvage};
 pub(crate) use self::overlay::Overlay;
+use self::suspects::Suspects;
 use crate::counters::Counters;
-use crate::disk::{Disk, Open};
+use crate::disk::{Disk, DiskFile, Open};
 use crate::meta::failed;
 use crate::sync::{Mutex, locked};
 use crate::table_sizes::table_sizes;
-use crate::{Commit, StoreError, StoreOptions};
+use crate::{StoreError, StoreOptions, parallel};
 
 /// The longest time for which an entry waits for a checkpoint to begin.
 const MAX_AGE: Duration = Duration::from_secs(30);
@@ -56,6 +62,9 @@ const QUIET: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(10);
 /// Nanoseconds by which a round may be later than the time with which a checkpoint began.
 const SLACK: i64 = 60_000_000_000;
+
+/// Calls [`Journal::restore`] for a log, and sees to it that nothing else is written to that meanwhile.
+pub(crate) type Restore<'a> = &'a (dyn Fn(LogId) -> Result<(), StoreError> + Sync);
 
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
@@ -67,6 +76,7 @@ pub(crate) struct Journal {
     checkpointing: Mutex<()>,
     files: Mutex<Files>,
     pending: Mutex<Pending>,
+    suspects: Suspects,
 }
 
 #[derive(Default)]
@@ -95,12 +105,13 @@ impl Journal {
     /// Takes over what an earlier process has left. Changes no segment, and [`maintain`](Self::maintain) is due if anything was left.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
+        found: Found,
         options: &StoreOptions,
         counters: Arc<Counters>,
     ) -> Result<Journal, StoreError> {
         let (earlier, may_exist) = match disk.is_read_only() {
             true => (Entries::default(), false),
-            false => files::take_over(&*disk, read(&*disk)?)?,
+            false => files::take_over(&*disk, found)?,
         };
         let salts = options.seed.map_or_else(fastrand::Rng::new, |seed| fastrand::Rng::with_seed(!seed));
         Ok(Journal {
@@ -111,6 +122,7 @@ impl Journal {
             has_room: AtomicBool::new(false),
             checkpointing: Mutex::default(),
             files: Mutex::new(Files { may_exist, salts, ..Files::default() }),
+            suspects: Suspects::new(earlier.logs().collect()),
             pending: Mutex::new(Pending { earlier: Arc::new(earlier), ..Pending::default() }),
         })
     }
@@ -118,7 +130,11 @@ impl Journal {
     /// Writes what an earlier process has left to the segments, and removes it. The caller has locked the directory.
     pub(crate) fn replay(disk: &dyn Disk, found: Found) -> Result<(), StoreError> {
         let (entries, may_exist) = files::take_over(disk, found)?;
-        entries.write_back(disk, Commit::Manual).map_err(|(_, error)| error)?;
+        let suspects = Suspects::new(BTreeSet::new());
+        for log in entries.logs() {
+            entries::restore(disk, log, entries.of(log), true)?;
+            entries::write_durably(disk, log, entries.of(log), &suspects)?;
+        }
         if may_exist { files::remove(disk) } else { Ok(()) }
     }
 
@@ -141,12 +157,20 @@ impl Journal {
     }
 
     /// Makes sure that reading the log's segments finds all its entries. Recovery would take a missing one for the end of the log.
+    /// Nothing else may be written to the log meanwhile.
     pub(crate) fn restore(&self, log: LogId) -> Result<(), StoreError> {
         let entries = {
             let pending = locked(&self.pending);
             [pending.earlier.of(log), pending.current.of(log)].concat()
         };
-        entries::restore(&*self.disk, log, &entries)
+        entries::restore(&*self.disk, log, &entries, self.suspects.contains(log))?;
+        self.suspects.clear(log);
+        Ok(())
+    }
+
+    /// Syncs a segment for its log. Fails also if a checkpoint was told of a failure instead.
+    pub(crate) fn sync_segment(&self, log: LogId, file: &dyn DiskFile) -> io::Result<()> {
+        if self.has(log) { self.suspects.sync(log, file) } else { file.sync() }
     }
 
     /// Returns true if a round is likely to succeed, and creates the files for the first. Also returns the time until
@@ -180,10 +204,7 @@ impl Journal {
     /// file. The entries may be on the disk all the same, so they stay pending.
     pub(crate) fn commit(&self, entries: Vec<(LogId, Entry)>, now: Timestamp) -> (bool, Option<Duration>) {
         let files = &mut *locked(&self.files);
-        let open = files
-            .current
-            .as_mut()
-            .and_then(|file| Some((self.disk.open(file.path(), Open::Write).ok()?, file)));
+        let open = files.current.as_mut().and_then(|file| Some((file.open(&*self.disk).ok()?, file)));
         let Some((open, file)) = open else {
             self.has_room.store(false, Ordering::Relaxed);
             return (false, None);
@@ -231,13 +252,13 @@ impl Journal {
     }
 
     /// Runs a checkpoint or removes the files, if that is due. Returns the time until it has to be called again.
-    pub(crate) fn maintain(&self, now: Timestamp) -> Option<Duration> {
-        let due_in = self.do_due(now);
+    pub(crate) fn maintain(&self, now: Timestamp, restore: Restore<'_>) -> Option<Duration> {
+        let due_in = self.do_due(now, restore);
         self.has_room.store(false, Ordering::Relaxed); // the next round looks again
         due_in
     }
 
-    fn do_due(&self, now: Timestamp) -> Option<Duration> {
+    fn do_due(&self, now: Timestamp, restore: Restore<'_>) -> Option<Duration> {
         let _checkpointing = locked(&self.checkpointing);
         {
             let mut files = locked(&self.files);
@@ -251,7 +272,7 @@ impl Journal {
                 files.abandon();
             }
         }
-        if let Err(error) = self.checkpoint(now) {
+        if let Err(error) = self.checkpoint(now, restore) {
             tracing::error!(%error, "cannot finish a checkpoint of the commit journal, which keeps its records; trying again");
             locked(&self.files).abandon();
             return Some(PAUSE);
@@ -259,16 +280,18 @@ impl Journal {
         locked(&self.files).due_in(now)
     }
 
-    /// Writes all entries back and removes the files. No round may follow.
+    /// Writes all entries back and removes the files. No log may be written any more.
     pub(crate) fn close(&self) -> Result<(), StoreError> {
         let _checkpointing = locked(&self.checkpointing);
         self.disable();
         locked(&self.files).abandon();
-        self.checkpoint(Timestamp::MIN)
+        let checkpoint = || self.checkpoint(Timestamp::MIN, &|log| self.restore(log));
+        // The first may be told of a failure that is long over. The second knows which logs are suspect.
+        checkpoint().or_else(|error| if self.suspects.is_empty() { Err(error) } else { checkpoint() })
     }
 
     /// Writes the entries of the used file back and makes it the spare one, or those of abandoned files and removes them.
-    fn checkpoint(&self, now: Timestamp) -> Result<(), StoreError> {
+    fn checkpoint(&self, now: Timestamp, restore: Restore<'_>) -> Result<(), StoreError> {
         let (used, salt) = {
             let mut files = locked(&self.files);
             if !files.may_exist || files.spare.is_some() {
@@ -283,7 +306,18 @@ impl Journal {
             }
             Arc::clone(&pending.earlier)
         };
-        let (left, written) = match entries.write_back(&*self.disk, self.options.commit) {
+        let write = |log, entries: &[Entry]| {
+            if self.suspects.contains(log) {
+                restore(log)?;
+            }
+            entries::write_durably(&*self.disk, log, entries, &self.suspects)
+        };
+        // Beside rounds, a checkpoint has time, and leaves most of the disk to them.
+        let threads = match used {
+            Some(_) => parallel::few_threads(self.options.commit, entries.logs().len()),
+            None => parallel::many_threads(&self.options, entries.logs().len()),
+        };
+        let (left, written) = match entries.write_back(threads, write) {
             Ok(()) => (Entries::default(), Ok(())),
             Err((left, error)) => (left, Err(error)),
         };

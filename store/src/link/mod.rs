@@ -5,12 +5,14 @@
 //! | `file` | `replica/link`: the bucket of a data directory, and how the two relate |
 //! | `tombstones` | marks of removed files, by which a removal is told from a loss |
 //! | `blocks` | bytes of evicted segments in memory |
+//! | `lease` | the time until which no follower can have taken over |
 //! | `tracker` | the durable changes that the bucket lacks, and who waits for them |
 //! | `disk` | a disk that reports to the tracker, and reads evicted segments |
 
 pub(crate) mod blocks;
 mod disk;
 mod file;
+mod lease;
 pub(crate) mod tombstones;
 mod tracker;
 

@@ -5,18 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::LogId;
-use netchan_proto::bucket::{BucketError, BucketMode, BucketStatus, FileName};
+use netchan_proto::bucket::{BucketError, BucketMode, BucketRole, BucketStatus, FileName};
 use netchan_proto::limits::MAX_EXTENT;
 
 use super::blocks::{Blocks, Place};
-use crate::StoreError;
+use super::lease::Lease;
 use crate::disk::DiskLock;
+use crate::{Clock, StoreError};
 
 pub(crate) type Hook = Box<dyn Fn() + Send + Sync>;
 /// Gets an error if the bucket will never confirm the change.
@@ -125,6 +126,8 @@ impl Tracked {
 pub(crate) struct Tracker {
     tracked: Mutex<Tracked>,
     changed: Condvar,
+    /// Its lock is taken after that of `tracked`.
+    lease: Mutex<Lease>,
     pub(crate) is_safe: bool,
     pub(crate) local_size: Option<u64>,
     /// Wakes the thread of the bucket.
@@ -140,15 +143,38 @@ impl Tracker {
         lock: Box<dyn DiskLock>,
         wake: Hook,
         pump: Option<Hook>,
+        clock: Arc<dyn Clock>,
     ) -> Tracker {
         let is_safe = status.mode == BucketMode::Safe;
         let tracked = Mutex::new(Tracked { status, lock: Some(lock), ..Tracked::default() });
-        Tracker { tracked, changed: Condvar::new(), is_safe, local_size, wake, pump }
+        let lease = Mutex::new(Lease::new(clock));
+        Tracker { tracked, changed: Condvar::new(), lease, is_safe, local_size, wake, pump }
     }
 
     /// This lock is taken last: after those of a log, and never during a disk operation.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Tracked> {
         self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn lease(&self) -> MutexGuard<'_, Lease> {
+        self.lease.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if no other node can have acknowledged a record by now.
+    pub(crate) fn is_sole_owner(&self) -> bool {
+        let lease = self.lease();
+        !self.is_safe || lease.covers(lease.now())
+    }
+
+    /// Blocks until it is known that no other node had taken over at the time of the call. Returns false if the role ends first.
+    pub(crate) fn wait_until_sole_owner(&self) -> bool {
+        // The next entry that is sent covers this time, however slow the bucket is.
+        let asked_at = self.lease().now();
+        self.wait_until(|tracked| match tracked.status.role {
+            _ if !self.is_safe || self.lease().covers(asked_at) => Some(true),
+            BucketRole::Owner => None,
+            _ => Some(false),
+        })
     }
 
     /// Makes a change that threads or tasks may wait for.

@@ -29,6 +29,19 @@ const ZERO_PAGES: u64 = 16;
 
 static ZEROS: [u8; PAGE as usize] = [0; PAGE as usize];
 
+impl LogCore {
+    /// Syncs the newest segment. The journal has to hear of a failure, which the system may report only here.
+    pub(super) fn sync_segment(&self, file: &dyn DiskFile) -> Result<(), WriteFailure> {
+        self.env.journal.sync_segment(self.id, file).map_err(fatal("syncing"))
+    }
+
+    /// Runs `work` while nothing is written to the log.
+    pub(crate) fn between_commits<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _writer = locked(&self.writer);
+        work()
+    }
+}
+
 impl Writer {
     /// The newest segment's file. Opens it again if the log was evicted.
     pub(super) fn open_file(&mut self, log: &LogCore) -> Result<Arc<dyn DiskFile>, WriteFailure> {
@@ -69,7 +82,12 @@ impl Writer {
         if let Some(uncertain) = &self.uncertain {
             uncertain.rewrite(&*file, &log.id.0).map_err(retryable("rewriting"))?;
         }
-        file.sync().map_err(fatal("syncing"))?;
+        log.sync_segment(&*file)?;
+        if let Some(uncertain) = &self.uncertain
+            && uncertain.confirm(&*file, &log.id.0).map_err(fatal("rewriting"))?
+        {
+            log.sync_segment(&*file)?;
+        }
         self.uncertain = None;
         self.note_synced(log);
         self.publish(log, &mut Vec::new());
@@ -228,7 +246,7 @@ impl Writer {
         }
         let released = self.open_file(log).and_then(|file| {
             file.set_len(self.pos).map_err(fatal("cutting"))?;
-            file.sync().map_err(fatal("syncing"))
+            log.sync_segment(&*file)
         });
         match released {
             Ok(()) => self.allocated = self.pos,
@@ -245,7 +263,7 @@ impl Writer {
             let file = self.open_file(log)?;
             file.set_len(self.pos).map_err(retryable("cutting the reserved space of"))?;
             // Without this sync a power cut could bring reserved space back into a closed segment.
-            file.sync().map_err(fatal("syncing"))?;
+            log.sync_segment(&*file)?;
             self.allocated = self.pos;
         }
         let epochs = locked(&log.state).epochs.clone();

@@ -342,9 +342,10 @@ impl Writer {
 
     pub(super) fn sync(&mut self, log: &LogCore) -> Result<(), WriteFailure> {
         // The file is open: an eviction syncs it before it closes it.
-        let file = self.file.as_ref().ok_or_else(|| io::Error::other("the file was closed before its sync"));
-        let (counters, clock) = (&log.env.counters, &*log.env.options.clock);
-        file.and_then(|file| counters.time_sync(clock, || file.sync())).map_err(fatal("syncing"))?;
+        let Some(file) = &self.file else {
+            return Err(fatal("syncing")(io::Error::other("the file was closed before its sync")));
+        };
+        log.env.counters.time_sync(&*log.env.options.clock, || log.sync_segment(&**file))?;
         self.unsynced_since = None;
         self.note_synced(log);
         tracing::trace!(channel = %log.name, durable = self.durable.0, "synced");

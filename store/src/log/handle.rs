@@ -17,6 +17,7 @@ use super::segment::Segment;
 use super::state::{Refusal, SpaceLimit, State};
 use super::writer::Writer;
 use crate::StoreOptions;
+use crate::activity::Activity;
 use crate::counters::Counters;
 use crate::disk::{Disk, DiskLock};
 use crate::error::in_units;
@@ -29,6 +30,7 @@ pub(crate) struct Env {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) options: StoreOptions,
     pub(crate) committer: Arc<Committer<LogCore>>,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) journal: Journal,
     pub(crate) cache: Arc<LogCache<LogCore>>,
@@ -40,6 +42,8 @@ pub(crate) struct Env {
     pub(crate) lock: Mutex<Option<Box<dyn DiskLock>>>,
     /// The data directory can only be read: logs neither change nor refuse to open.
     pub(crate) is_read_only: bool,
+    /// Another program may take the directory at any time. A page that is still unwritten then would later overwrite its records.
+    pub(crate) is_shared: bool,
     /// Set if the data directory is uploaded to a bucket.
     pub(crate) tracker: Option<Arc<Tracker>>,
 }

@@ -270,7 +270,7 @@ impl Writer {
         self.unsynced_since = Some(now);
         let done = self.open_file(log).and_then(|file| {
             file.write_all_at(&[IoSlice::new(&bytes)], self.pos).map_err(fatal("writing"))?;
-            file.sync().map_err(fatal("syncing"))?;
+            log.sync_segment(&*file)?;
             log.env.upload(&self.segment, self.pos + bytes.len() as u64).map_err(fatal("uploading"))
         });
         if let Err(failure) = done {

@@ -1,10 +1,12 @@
-//! A disk that keeps the number of open files within a limit, by closing those of logs that can be evicted.
+//! A disk that keeps the number of open files within a limit, by closing those of logs that can be evicted. It also tells the store's
+//! [`Activity`] of each write and sync.
 
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use super::cache::{Evict, LogCache};
+use crate::activity::Activity;
 use crate::disk::{Disk, DiskFile, DiskLock, Open, Space};
 use crate::error::is_short_of_files;
 
@@ -12,11 +14,12 @@ use crate::error::is_short_of_files;
 pub(crate) struct FewFiles<L> {
     disk: Arc<dyn Disk>,
     cache: Arc<LogCache<L>>,
+    activity: Arc<Activity>,
 }
 
 impl<L: Evict> FewFiles<L> {
-    pub(crate) fn new(disk: Arc<dyn Disk>, cache: Arc<LogCache<L>>) -> FewFiles<L> {
-        FewFiles { disk, cache }
+    pub(crate) fn new(disk: Arc<dyn Disk>, cache: Arc<LogCache<L>>, activity: Arc<Activity>) -> FewFiles<L> {
+        FewFiles { disk, cache, activity }
     }
 
     /// Runs `open`. If there are no file descriptors left, closes all files that can be closed and runs it once more.
@@ -40,7 +43,7 @@ impl<L> fmt::Debug for FewFiles<L> {
 
 impl<L: Evict + Send + Sync + 'static> Disk for FewFiles<L> {
     fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.disk.create_dir(path)
+        self.activity.run(|| self.disk.create_dir(path))
     }
 
     fn list(&self, path: &str) -> io::Result<Vec<String>> {
@@ -51,7 +54,11 @@ impl<L: Evict + Send + Sync + 'static> Disk for FewFiles<L> {
         self.cache.make_way_for_file();
         let file = self.with_files(|| self.disk.open(path, how))?;
         self.cache.file_opened();
-        Ok(Arc::new(CountedFile { file, cache: Arc::clone(&self.cache) }))
+        Ok(Arc::new(CountedFile {
+            file,
+            cache: Arc::clone(&self.cache),
+            activity: Arc::clone(&self.activity),
+        }))
     }
 
     fn size(&self, path: &str) -> io::Result<u64> {
@@ -71,7 +78,7 @@ impl<L: Evict + Send + Sync + 'static> Disk for FewFiles<L> {
     }
 
     fn sync_dir(&self, path: &str) -> io::Result<()> {
-        self.with_files(|| self.disk.sync_dir(path))
+        self.with_files(|| self.activity.run(|| self.disk.sync_dir(path)))
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -103,6 +110,7 @@ impl<L: Evict + Send + Sync + 'static> Disk for FewFiles<L> {
 struct CountedFile<L: Evict> {
     file: Arc<dyn DiskFile>,
     cache: Arc<LogCache<L>>,
+    activity: Arc<Activity>,
 }
 
 impl<L: Evict> fmt::Debug for CountedFile<L> {
@@ -127,23 +135,27 @@ impl<L: Evict + Send + Sync> DiskFile for CountedFile<L> {
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        self.file.write_all_at(parts, at)
+        self.activity.run(|| self.file.write_all_at(parts, at))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.file.allocate(len)
+        self.activity.run(|| self.file.allocate(len))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        self.activity.run(|| self.file.set_len(len))
     }
 
     fn start_writeback(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
-        self.file.start_writeback(bytes)
+        self.activity.run(|| self.file.start_writeback(bytes))
+    }
+
+    fn drop_cached(&self, bytes: std::ops::Range<u64>) {
+        self.file.drop_cached(bytes);
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync()
+        self.activity.run(|| self.file.sync())
     }
 
     fn size(&self) -> io::Result<u64> {

@@ -252,17 +252,25 @@ impl Recovery<'_> {
             self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
             return Ok(Some((file, end)));
         }
+        let mut rewritten = None;
         if !is_certain {
             end.pending_tail = self.cut_torn_tail(segment, &*file, end.at)?;
             let uncertain = self.uncertain(segment, &end);
             match uncertain.rewrite(&*file, seed) {
                 // Reading must be possible on a full disk, and some file systems need space to write a byte again.
                 Err(error) if is_shortage(&error) => end.uncertain = Some(uncertain),
-                done => done.map_err(io("rewriting"))?,
+                Err(error) => return Err(io("rewriting")(error)),
+                Ok(()) => rewritten = Some(uncertain),
             }
         }
         // What was read may be in memory only. Nobody may see it before it is on disk.
-        file.sync().map_err(io("syncing"))?;
+        let sync = || self.env.journal.sync_segment(self.meta.id, &*file).map_err(io("syncing"));
+        sync()?;
+        if let Some(rewritten) = rewritten
+            && rewritten.confirm(&*file, seed).map_err(io("rewriting"))?
+        {
+            sync()?;
+        }
         self.env.disk.sync_dir(self.dir).map_err(failed("syncing", self.dir))?;
         self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
         Ok(Some((file, end)))
@@ -282,7 +290,8 @@ impl Recovery<'_> {
             }
         };
         let is_unproven = !is_durable || end.seal.is_some() && !self.past.closed.is_sealed;
-        Uncertain { from, end: end.at.pos, is_unproven }
+        let start = if end.durable > segment.base { from.pos } else { 0 };
+        Uncertain { from, start, end: end.at.pos, is_unproven }
     }
 
     /// What is known before the segment's first batch: from its head or, if that is damaged, from older segments.

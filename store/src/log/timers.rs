@@ -31,7 +31,7 @@ impl Writer {
         let soon = now.plus_nanos(nanos(RETRY));
         self.retry_at = self.retry_at.map(|at| at.min(soon));
         self.trim_at = self.trim_at.map(|at| at.min(soon));
-        if self.sync_due(log.env.tracker.is_some()).is_some_and(|due| due <= now)
+        if self.sync_due(&log.env).is_some_and(|due| due <= now)
             && let Err(failure) = self.write(log, &mut Vec::new(), true, now)
         {
             return self.fail(log, &failure, now);
@@ -79,10 +79,8 @@ impl Writer {
         let age_due = max_age.map(|age| nanos(age / 8).clamp(nanos(RETRY), nanos(MAX_TRIM_INTERVAL)));
         let space_due = min_free.map(|_| nanos(FREE_SPACE_INTERVAL));
         let trim_due = [age_due, space_due].into_iter().flatten().min().map(|after| now.plus_nanos(after));
-        let due = [self.sync_due(log.env.tracker.is_some()), trim_due, self.trim_at, self.retry_at]
-            .into_iter()
-            .flatten()
-            .min();
+        let due =
+            [self.sync_due(&log.env), trim_due, self.trim_at, self.retry_at].into_iter().flatten().min();
         if let Some(due) = due
             && self.timer.is_none_or(|timer| timer.when > due)
             && let Some(log) = log.this.upgrade()

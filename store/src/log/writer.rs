@@ -8,6 +8,7 @@ use netchan_proto::batch::BatchBuilder;
 use netchan_proto::{Digest, Durability, Epoch, Offset, Timestamp};
 
 use super::committer::Timer;
+use super::handle::Env;
 use super::producers::Producers;
 use super::segment::Segment;
 use super::segment_size::SegmentSize;
@@ -134,10 +135,11 @@ impl Writer {
     }
 
     /// The time when the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
-    pub(super) fn sync_due(&self, has_bucket: bool) -> Option<Timestamp> {
+    pub(super) fn sync_due(&self, env: &Env) -> Option<Timestamp> {
         let interval = match self.options.durability {
+            Durability::Interval | Durability::Os if env.is_shared => Duration::ZERO,
             Durability::Interval => self.options.interval,
-            Durability::Os if has_bucket => BUCKET_SYNC_INTERVAL,
+            Durability::Os if env.tracker.is_some() => BUCKET_SYNC_INTERVAL,
             _ => return None,
         };
         Some(self.unsynced_since?.plus_nanos(nanos(interval)))

@@ -98,7 +98,7 @@ fn renew(
     }
     disk.sync_dir("").map_err(failed("syncing", "the data directory"))?;
     let node = NodeId(store.new_id());
-    meta::replace(disk, "", "node", &meta::encode_node(node))?;
+    meta::replace(disk, "", "node", &meta::encode_node(node, false))?;
     Ok(node)
 }
 

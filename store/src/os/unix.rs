@@ -8,8 +8,9 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::fs::{Access, AtFlags, Gid, Uid, accessat, chownat};
 pub(crate) use rustix::io::Errno;
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, getegid, geteuid, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The errors of macOS for an `fcntl` that the file system lacks.
@@ -69,6 +70,28 @@ pub(crate) fn inode(entry: &std::fs::DirEntry) -> u64 {
 
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+        // A snapshot of btrfs is read-only by a flag of its own, on a mount that is not.
+        || rustix::fs::access(dir, Access::WRITE_OK) == Err(Errno::ROFS)
+}
+
+/// As root, gives a new file or directory the owner of the directory that it is in.
+pub(crate) fn inherit_owner(path: &Path) -> io::Result<()> {
+    let (true, Some(parent), Some(name)) = (geteuid().is_root(), path.parent(), path.file_name()) else {
+        return Ok(());
+    };
+    // The owner could put a link in the place of either, so both calls use one handle and follow none from there.
+    let dir = File::open(parent)?;
+    let found = dir.metadata()?;
+    if found.uid() == 0 {
+        return Ok(());
+    }
+    let give = |user, group| chownat(&dir, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW);
+    give(Uid::from_raw(found.uid()), Gid::from_raw(found.gid()))?;
+    // In a container, root may be allowed to give a file away, and not to open those of others.
+    if accessat(&dir, name, Access::READ_OK | Access::WRITE_OK, AtFlags::empty()).is_err() {
+        give(geteuid(), getegid())?;
+    }
+    Ok(())
 }
 
 /// Creates files that only this user can read.
@@ -97,15 +120,16 @@ pub(crate) fn lockable_dir(path: &Path) -> io::Result<Option<File>> {
 /// Returns true unless the file system is known to be this kernel's alone. Others may pass a lock on to nobody.
 #[cfg(target_os = "linux")]
 pub(crate) fn is_shared_volume(dir: &Path) -> bool {
-    rustix::fs::statfs(dir).is_ok_and(|stat| !is_local(&stat))
+    const OVERLAYFS: u32 = 0x794c_7630;
+    rustix::fs::statfs(dir).is_ok_and(|stat| !is_plain(&stat) && stat.f_type as u32 != OVERLAYFS)
 }
 
+/// Returns true if the file system is known to be this kernel's alone, and to store its files itself.
 #[cfg(target_os = "linux")]
-pub(crate) fn is_local(stat: &rustix::fs::StatFs) -> bool {
-    // ext2 to ext4, XFS, btrfs, tmpfs, overlayfs, ZFS and F2FS.
-    const LOCAL: [u32; 7] =
-        [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010];
-    LOCAL.contains(&(stat.f_type as u32))
+pub(crate) fn is_plain(stat: &rustix::fs::StatFs) -> bool {
+    // ext2 to ext4, XFS, btrfs, tmpfs, ZFS and F2FS.
+    const PLAIN: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x2fc1_2fc1, 0xf2f5_2010];
+    PLAIN.contains(&(stat.f_type as u32))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -234,4 +258,11 @@ pub(crate) fn start_writeback(file: &File, bytes: std::ops::Range<u64>) -> io::R
     let is_of_disk =
         |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT));
     (status != 0).then(io::Error::last_os_error).filter(is_of_disk).map_or(Ok(()), Err)
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn drop_cached(file: &File, bytes: std::ops::Range<u64>) {
+    let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
+    // It fails only where the call is not available, as in some sandboxes.
+    let _ = rustix::fs::fadvise(file, bytes.start, Some(len), rustix::fs::Advice::DontNeed);
 }

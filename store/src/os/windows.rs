@@ -77,6 +77,11 @@ pub(crate) fn is_read_only(dir: &Path) -> bool {
     open_dir_for_writing(dir).is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
+/// New files have the rights of their directory anyway.
+pub(crate) fn inherit_owner(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 /// New files inherit the access control list of their directory.
 pub(crate) fn file_options() -> OpenOptions {
     OpenOptions::new()

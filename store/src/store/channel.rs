@@ -16,7 +16,7 @@ use crate::disk::Disk;
 use crate::log::{CloseNote, IdleLog, Log, Past, Reading, size_limits};
 use crate::meta::{self, Meta};
 use crate::sync::{Mutex, locked};
-use crate::{LogOptions, StoreError};
+use crate::{LogOptions, StoreError, parallel};
 
 #[derive(Default)]
 pub(super) struct Channels {
@@ -83,6 +83,10 @@ impl Slot {
             (self.meta, self.is_placeholder) = (directory::read_meta(disk, &self.meta)?, false);
         }
         Ok(())
+    }
+
+    pub(super) fn is_listed(&self, channel: &Channel) -> bool {
+        channel.exists() && !self.is_deleted && !self.must_delete
     }
 
     pub(super) fn is_unread(&self) -> bool {
@@ -261,14 +265,12 @@ impl Store {
 
     /// Opens the channels that have these logs.
     pub(crate) fn open_logs(&self, logs: &BTreeSet<LogId>) -> Result<(), StoreError> {
-        let channels = self.all_channels();
-        for channel in channels {
-            let mut slot = locked(&channel.slot);
-            if logs.contains(&slot.meta.id) {
-                self.open_slot(&channel, &mut slot, None)?;
-            }
-        }
-        Ok(())
+        let mut channels = self.all_channels();
+        channels.retain(|channel| logs.contains(&channel.id));
+        let open =
+            |channel: &Arc<Channel>| self.open_slot(channel, &mut locked(&channel.slot), None).map(drop);
+        let threads = parallel::many_threads(&self.0.env.options, channels.len());
+        parallel::map(threads, &channels, open).into_iter().collect()
     }
 
     /// The channel's log, if it is open already. An idle log without handles closes by itself. Never blocks.

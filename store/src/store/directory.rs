@@ -24,7 +24,11 @@ pub(crate) fn path(id: LogId) -> String {
 }
 
 /// The node's identity. Creates one if there is none.
-pub(super) fn node(disk: &dyn Disk, identities: &mut Identities) -> Result<NodeId, StoreError> {
+pub(super) fn node(
+    disk: &dyn Disk,
+    identities: &mut Identities,
+    has_journal: bool,
+) -> Result<NodeId, StoreError> {
     if let Some(bytes) = meta::read_small(disk, "node")? {
         if bytes == meta::RENEWING {
             return Err(StoreError::Renewing);
@@ -35,7 +39,7 @@ pub(super) fn node(disk: &dyn Disk, identities: &mut Identities) -> Result<NodeI
         });
     }
     let node = NodeId(identities.next());
-    meta::replace(disk, "", "node", &meta::encode_node(node))?;
+    meta::replace(disk, "", "node", &meta::encode_node(node, has_journal))?;
     Ok(node)
 }
 
@@ -90,7 +94,8 @@ pub(crate) fn channels(
         found.inspect(|identity| metas.push(identity.placeholder())).is_none()
     });
     // A meta that is not found this way is read again below, where its error is handled.
-    let intact = parallel::map(commit, &names, |name| meta(disk, name.parse().ok()?).ok().flatten());
+    let threads = parallel::few_threads(commit, names.len());
+    let intact = parallel::map(threads, &names, |name| meta(disk, name.parse().ok()?).ok().flatten());
     for (name, intact) in names.into_iter().zip(intact) {
         let dir = join("channels", &name);
         if name.ends_with(TRASH) {

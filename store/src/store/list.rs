@@ -1,7 +1,7 @@
 //! Lists of channels, and the store's counters.
 
 use std::ops::Bound;
-
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::Counter;
@@ -9,8 +9,9 @@ use netchan_proto::{ChannelName, LogId, LogInfo};
 
 use super::channel::{Channel, Slot};
 use super::{Store, directory};
+use crate::clock::nanos;
 use crate::sync::locked;
-use crate::{StoreError, parallel};
+use crate::{Log, StoreError, parallel};
 
 impl Store {
     /// Whether the channel exists. Never blocks.
@@ -40,11 +41,7 @@ impl Store {
         };
         let mut names = std::iter::successors(next(after), |name| next(Some(name)));
         let first: Vec<ChannelName> = names.by_ref().take(limit).collect();
-        let mut unread: Vec<_> = first.iter().filter_map(|name| self.channel(name)).collect();
-        unread.retain(|channel| channel.slot.try_lock().is_ok_and(|slot| slot.is_unread()));
-        parallel::map(self.0.env.options.commit, &unread, |channel| {
-            self.read_info(&mut locked(&channel.slot))
-        });
+        self.prepare_infos(&first);
         let info = |channel: &Channel| self.info(channel, &mut locked(&channel.slot));
         let infos = first.into_iter().chain(names).filter_map(|name| match info(&*self.channel(&name)?) {
             Ok(info) => info,
@@ -54,6 +51,36 @@ impl Store {
             }
         });
         infos.take(limit).collect()
+    }
+
+    /// As [`list`](Self::list) for all channels, but leaves out those that are being opened or changed, or would have to be recovered.
+    #[doc(hidden)]
+    pub fn list_ready(&self) -> Vec<LogInfo> {
+        let info = |channel: Arc<Channel>| {
+            let slot = channel.slot.try_lock().ok().filter(|slot| slot.is_listed(&channel))?;
+            slot.closed_info().cloned().or_else(|| slot.log.as_ref().map(Log::info))
+        };
+        self.all_channels().into_iter().filter_map(info).collect()
+    }
+
+    /// Reads or recovers these channels side by side, so that they can then be described without a wait. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn prepare_infos(&self, names: &[ChannelName]) {
+        let options = &self.0.env.options;
+        // One that is locked may be in the hands of a checkpoint, which does not open it.
+        let may_be_unread =
+            |channel: &Arc<Channel>| channel.slot.try_lock().map_or(true, |slot| slot.is_unread());
+        let mut unread: Vec<_> =
+            names.iter().filter_map(|name| self.channel(name)).filter(may_be_unread).collect();
+        parallel::map(parallel::few_threads(options.commit, unread.len()), &unread, |channel| {
+            channel.slot.try_lock().into_iter().for_each(|mut slot| self.read_info(&mut slot));
+        });
+        unread.retain(may_be_unread);
+        let threads = parallel::many_threads(options, unread.len());
+        if threads > 1 {
+            // The caller meets each error again, and reports it.
+            parallel::map(threads, &unread, |channel| drop(self.info(channel, &mut locked(&channel.slot))));
+        }
     }
 
     /// The ID and name of each log, in the order of names. Never blocks.
@@ -66,7 +93,7 @@ impl Store {
 
     /// Describes a channel, if it exists. Opens its log only if that was not closed cleanly.
     pub(super) fn info(&self, channel: &Channel, slot: &mut Slot) -> Result<Option<LogInfo>, StoreError> {
-        if slot.is_deleted || slot.must_delete || !channel.exists() {
+        if !slot.is_listed(channel) {
             return Ok(None);
         }
         self.read_info(slot);
@@ -100,19 +127,24 @@ impl Store {
     }
 
     /// Counters of what the logs did since the store was opened, and of the space they take. Opens no log. Asks the disk for the
-    /// lengths of files, once for each log that is not open, and so may block on it.
+    /// lengths of files, once for each log that is not open, and so may block on it. While the disk is stalled, it leaves out all
+    /// that could wait for it.
     pub fn counters(&self) -> Vec<(Counter, u64)> {
         let mut counters = Vec::new();
         self.0.env.counters.report(&mut counters);
-        let channels = self.all_channels();
-        let (mut existing, mut open, mut bytes) = (0, 0, 0);
-        for channel in channels.iter().filter(|channel| channel.exists()) {
+        counters.push((Counter::DISK_WAIT, nanos(self.0.env.activity.longest_wait()).cast_unsigned()));
+        let mut channels = self.all_channels();
+        channels.retain(|channel| channel.exists());
+        counters.push((Counter::CHANNELS, channels.len() as u64));
+        if self.disk_stall().is_some() {
+            return counters;
+        }
+        let (mut open, mut bytes) = (0, 0);
+        for channel in &channels {
             let (is_open, size) = channel.size(&*self.0.env.disk);
-            existing += 1;
             open += u64::from(is_open);
             bytes += size;
         }
-        counters.push((Counter::CHANNELS, existing));
         counters.push((Counter::LOGS_OPEN, open));
         counters.push((Counter::BYTES_ON_DISK, bytes));
         self.0.state.read(|values| {

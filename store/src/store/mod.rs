@@ -31,8 +31,10 @@ use std::sync::{Arc, RwLock};
 use std::task::Waker;
 use std::time::Duration;
 
+use netchan_proto::limits::DISK_STALL;
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
+use crate::activity::Activity;
 use crate::counters::Counters;
 use crate::cursors::patterns::Graces;
 use crate::disk::{Disk, DiskLock};
@@ -46,7 +48,7 @@ use crate::log::{CloseNote, Env, Reading};
 use crate::meta::failed;
 use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
-use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, reserve};
+use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, parallel, reserve};
 
 pub(crate) mod ahead;
 mod catalogue;
@@ -135,7 +137,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`], [`StoreError::Renewing`],
-    /// [`StoreError::NeedsBucket`].
+    /// [`StoreError::NeedsBucket`], [`StoreError::ForeignJournal`].
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Store, StoreError> {
         Store::open_with(disk, options, false)
     }
@@ -159,6 +161,7 @@ impl Store {
         renews: bool,
     ) -> Result<Store, StoreError> {
         let link = Link::load(&*disk)?;
+        let is_shared = disk.is_shared();
         let has_bucket = link.is_some() || tracker.is_some();
         let disk = match link {
             Some(link) if tracker.is_none() && link.needs_bucket() => {
@@ -169,12 +172,13 @@ impl Store {
         };
         let mut identities = Identities::new(options.seed);
         let is_read_only = disk.is_read_only();
+        let mut found = journal::read(&*disk)?;
+        let has_journal = found.has_files;
         let disk = if is_read_only {
-            let found = journal::read(&*disk)?;
             for damage in &found.damage {
                 tracing::error!(damage.path, damage.byte, "{}", journal::Damage::WHAT);
             }
-            Arc::new(Overlay::new(Arc::clone(&disk), found))
+            Arc::new(Overlay::new(Arc::clone(&disk), std::mem::take(&mut found)))
         } else {
             disk
         };
@@ -185,17 +189,22 @@ impl Store {
             disk.sync_dir("").map_err(failed("syncing", "the data directory"))?;
         }
         let cache = LogCache::new(options.max_open_files, options.tail_budget);
-        let disk: Arc<dyn Disk> = Arc::new(FewFiles::new(disk, Arc::clone(&cache)));
+        let activity = Activity::new(options.commit);
+        let disk: Arc<dyn Disk> = Arc::new(FewFiles::new(disk, Arc::clone(&cache), Arc::clone(&activity)));
         let (clock, round_limit) = (Arc::clone(&options.clock), journal::round_limit(&options));
         let committer = Committer::new(clock, Arc::clone(&cache), options.idle_after, round_limit);
         let names = directory::list(&*disk)?;
-        let node = match directory::node(&*disk, &mut identities) {
+        let node = match directory::node(&*disk, &mut identities, has_journal) {
             Err(StoreError::Renewing) if renews => NodeId::NONE,
             Ok(node) if !is_read_only => directory::remove_copies(&*disk, &names).map(|()| node)?,
             node => node?,
         };
         let counters = Arc::<Counters>::default();
-        let journal = Journal::open(Arc::clone(&disk), &options, Arc::clone(&counters))?;
+        let journal = Journal::open(Arc::clone(&disk), found, &options, Arc::clone(&counters))?;
+        if is_shared {
+            // A round leaves its pages unwritten until the checkpoint.
+            journal.disable();
+        }
         if has_bucket || renews {
             // Uploads and copies read segments, and expect them to be synced.
             journal.close()?;
@@ -224,6 +233,8 @@ impl Store {
             nearly_full: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
             is_read_only,
+            is_shared,
+            activity,
             tracker,
         });
         let names = metas.iter().map(|meta| meta.name.clone());
@@ -287,6 +298,18 @@ impl Store {
         self.0.env.disk.check_owner()
     }
 
+    /// The time for which a write or sync has been waiting, if the disk counts as stalled. Never blocks.
+    #[doc(hidden)]
+    pub fn disk_stall(&self) -> Option<Duration> {
+        Some(self.0.env.activity.longest_wait()).filter(|wait| *wait >= DISK_STALL)
+    }
+
+    /// The number of writes and syncs that have begun. Never blocks.
+    #[doc(hidden)]
+    pub fn disk_operations(&self) -> u64 {
+        self.0.env.activity.begun()
+    }
+
     /// The node's identity, which was created when the directory was first opened.
     pub fn node_id(&self) -> NodeId {
         self.0.node
@@ -339,21 +362,9 @@ impl Store {
         }
         self.0.env.committer.stop();
         self.0.env.committer.join();
-        let mut notes = Vec::new();
-        for channel in channels {
-            let mut slot = locked(&channel.slot);
-            // A channel that was read until a moment ago stays marked as in use, since this stop may have ended that read.
-            if locked(&channel.uses).last.is_none() && self.0.applies_time_limits.load(Ordering::Relaxed) {
-                self.save_use(&channel, &mut slot);
-            }
-            if let Some(log) = &slot.log {
-                let note = log.0.close();
-                if !log.0.is_poisoned() && self.close_note(log.id()) != Some(note) {
-                    notes.push((close_note_key(log.id()), note.encode()));
-                }
-            }
-        }
-        let notes = notes.iter().map(|(key, note)| (&key[..], Some(&note[..])));
+        let threads = parallel::many_threads(&self.0.env.options, open.len());
+        let notes = parallel::map(threads, &channels, |channel| self.close_channel(channel));
+        let notes = notes.iter().flatten().map(|(key, note)| (&key[..], Some(&note[..])));
         if !self.0.env.is_read_only
             && let Err(error) = self.0.state.put_all(notes)
             && self.0.env.tracker.as_ref().is_none_or(|tracker| tracker.lock().failure().is_none())
@@ -365,9 +376,23 @@ impl Store {
         if let Err(error) = self.0.env.journal.close() {
             tracing::error!(%error, "cannot empty the commit journal: the next start does, and earlier releases refuse the directory until then");
         }
+        self.0.env.activity.stop_watching();
         tracing::info!(disk = ?self.0.env.disk, "closed the data directory");
         let lock: Option<Box<dyn DiskLock>> = locked(&self.0.env.lock).take();
         drop(lock);
+    }
+
+    /// Closes a channel's log. Returns the key and the value of its note, unless the state log has that already.
+    fn close_channel(&self, channel: &Channel) -> Option<(Vec<u8>, Vec<u8>)> {
+        let mut slot = locked(&channel.slot);
+        // A channel that was read until a moment ago stays marked as in use, since this stop may have ended that read.
+        if locked(&channel.uses).last.is_none() && self.0.applies_time_limits.load(Ordering::Relaxed) {
+            self.save_use(channel, &mut slot);
+        }
+        let log = slot.log.as_ref()?;
+        let note = log.0.close();
+        let is_news = !log.0.is_poisoned() && self.close_note(log.id()) != Some(note);
+        is_news.then(|| (close_note_key(log.id()), note.encode().to_vec()))
     }
 
     /// After [`close`](Self::close): the first channel with records that could not be made durable, the offset of the first of them,

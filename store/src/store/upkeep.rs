@@ -2,11 +2,12 @@
 //!
 //! Every open log has a deadline. A closed one has a deadline only if it will expire, or records of it will become too old.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use netchan_proto::{ChannelName, Timestamp};
+use netchan_proto::{ChannelName, LogId, Timestamp};
 
 use super::channel::{Channel, Slot};
 use super::lifetime::IN_USE;
@@ -27,11 +28,26 @@ impl Store {
                 Store(store).on_deadline(name, now);
             }
         });
-        let (env, weak) = (&self.0.env, Arc::downgrade(&self.0.env));
-        env.committer.on_checkpoint(move |now| weak.upgrade()?.journal.maintain(now));
+        let (env, store) = (&self.0.env, Arc::downgrade(&self.0));
+        env.committer.on_checkpoint(move |now| Store(store.upgrade()?).maintain_journal(now));
         if env.journal.may_exist() {
             env.committer.checkpoint_in(self.0.opened.time(), Some(Duration::ZERO));
         }
+    }
+
+    /// Runs a checkpoint of the commit journal if one is due. Returns the time until the next.
+    fn maintain_journal(&self, now: Timestamp) -> Option<Duration> {
+        let journal = &self.0.env.journal;
+        let by_id: LazyLock<HashMap<LogId, Arc<Channel>>, _> =
+            LazyLock::new(|| self.all_channels().into_iter().map(|channel| (channel.id, channel)).collect());
+        journal.maintain(now, &|id| {
+            // The slot keeps the log from being opened meanwhile.
+            let slot = by_id.get(&id).map(|channel| locked(&channel.slot));
+            match slot.as_ref().and_then(|slot| slot.log.as_ref()) {
+                Some(log) => log.0.between_commits(|| journal.restore(id)),
+                None => journal.restore(id),
+            }
+        })
     }
 
     /// From now on, lets channels expire, and applies the maximum age also to those that nobody has opened. A program that only looks into

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use netchan_proto::wire::Counter;
 use netchan_proto::{Durability, Offset};
+use netchan_store::LogOptions;
 use netchan_store::disk::{Disk, SimDisk};
 use netchan_store::{Commit, Store, StoreOptions};
 
@@ -56,4 +58,32 @@ fn however_much_is_appended_to_a_log_it_waits_for_a_thread_once() {
     store.close();
     let looks = (clock.0.load(Ordering::Relaxed) - before) / 1000;
     assert!(looks < 100, "{looks}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sync_that_hangs_shows_in_the_counters_until_it_returns() {
+    let disk = Arc::new(HookedDisk::new(SimDisk::new(1)));
+    let store = Store::open(Arc::clone(&disk) as _, StoreOptions::default()).unwrap();
+    let [stuck, other] =
+        ["stuck", "other"].map(|it| store.create_or_open(&name(it), &LogOptions::default()).unwrap());
+    let wait = || store.counters().into_iter().find(|(counter, _)| *counter == Counter::DISK_WAIT).unwrap().1;
+    // The syncs of another channel go on, and must not hide it.
+    let sync_other_until = |is_over: &dyn Fn() -> bool| {
+        let began = std::time::Instant::now();
+        while !is_over() {
+            assert!(began.elapsed().as_secs() < 120);
+            append(&other, "record");
+            other.sync().unwrap();
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+    };
+    let (has_begun, go) = disk.hang_next_sync();
+    append(&stuck, "record");
+    has_begun.recv().unwrap();
+    sync_other_until(&|| store.disk_stall().is_some());
+    assert!(wait() >= 5_000_000_000);
+    drop(go);
+    sync_other_until(&|| wait() == 0);
+    durable(&stuck, netchan_proto::Offset(1));
 }

@@ -261,3 +261,26 @@ fn of_every_other_stretch_of_a_file_comes_a_piece_without_waiting_and_of_the_res
         assert_eq!(file.try_read_at(&mut into, at).unwrap_err().kind(), ErrorKind::WouldBlock, "at {at}");
     }
 }
+
+#[test]
+fn a_sector_whose_first_writeback_has_failed_takes_writes_only_after_it_was_dropped() {
+    for (disk, is_dropped, kept) in [
+        (SimDisk::new(1), false, [0; 3]),
+        (SimDisk::new(1), true, *b"two"),
+        (SimDisk::windows(1), false, *b"two"),
+    ] {
+        let file = write(&disk, "a", b"one");
+        disk.sync_dir("").unwrap();
+        disk.lose_writeback();
+        file.sync().unwrap_err();
+        assert_eq!(disk.contents("a").unwrap(), b"one");
+        if is_dropped {
+            file.drop_cached(0..4096);
+            assert_eq!(disk.contents("a").unwrap(), [0; 3]);
+        }
+        file.write_all_at(&[IoSlice::new(b"two")], 0).unwrap();
+        file.sync().unwrap();
+        disk.lose_all();
+        assert_eq!(disk.contents("a").unwrap(), kept);
+    }
+}

@@ -46,3 +46,28 @@ fn a_failed_writeback_poisons_the_log_like_a_failed_sync() {
     let reopened = store.create_or_open(&name("a"), &LogOptions::default()).unwrap();
     assert!(records.starts_with(&texts(&reopened)));
 }
+
+/// NC-DSK-045
+#[test]
+fn a_record_that_follows_a_failed_sync_survives_a_power_cut() {
+    // After the longer first record, zeros are written ahead, and fail too.
+    for first in ["one".to_owned(), "1".repeat(70_000)] {
+        let disk = SimDisk::new(1);
+        let store = open(&disk);
+        let log = store.create_or_open(&name("a"), &LogOptions::default()).unwrap();
+        let (failed, last) = ("2".repeat(5000), "3".repeat(5000));
+        append(&log, &first);
+        log.sync().unwrap();
+        append(&log, &failed);
+        disk.fail_sync(1);
+        log.sync().unwrap_err();
+        disk.kill();
+
+        let store = open(&disk);
+        let log = store.open_existing(&name("a")).unwrap().unwrap();
+        append(&log, &last);
+        log.sync().unwrap();
+        disk.lose_all();
+        assert!(texts(&open(&disk).open_existing(&name("a")).unwrap().unwrap()) == [first, failed, last]);
+    }
+}

@@ -1,6 +1,7 @@
 //! An open file of the simulated disk.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::faults::{Outcome, is_due};
@@ -163,6 +164,16 @@ impl DiskFile for SimFile {
         outcome.result()
     }
 
+    fn drop_cached(&self, bytes: Range<u64>) {
+        let clamp = |at| to_usize(at).unwrap_or(usize::MAX);
+        if let Ok(mut sim) = self.alive()
+            && sim.is_linux()
+            && let Ok(file) = sim.file(self.inode)
+        {
+            file.drop_cached(clamp(bytes.start)..clamp(bytes.end));
+        }
+    }
+
     fn sync(&self) -> io::Result<()> {
         let mut sim = self.alive()?;
         deny_if(sim.windows.is_some() && !self.is_writable)?;
@@ -171,11 +182,12 @@ impl DiskFile for SimFile {
         if is_due(&mut sim.failing_sync) && outcome == Outcome::Done {
             outcome = Outcome::Fails(Errno::IO);
         }
+        let sticks = sim.is_linux();
         let file = sim.file(self.inode)?;
         match outcome {
             Outcome::Cut => {}
             Outcome::Fails(Errno::ROFS) if !file.is_dirty() => outcome = Outcome::Done,
-            Outcome::Fails(_) => file.lose_writeback(),
+            Outcome::Fails(_) => file.lose_writeback(sticks),
             Outcome::Done => file.sync(),
         }
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,7 @@
 //! Files and directories: their contents on disk, those only in memory, and what survives a power cut.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The bytes that survive or are lost together.
 pub(super) const SECTOR: usize = 512;
@@ -17,6 +18,8 @@ pub(super) struct File {
     pub(super) now: Vec<u8>,
     /// Sectors that may differ from those on disk, and that a sync would write.
     dirty: BTreeSet<usize>,
+    /// Sectors whose first writeback has failed. None reaches the disk until it was dropped from memory.
+    stuck: BTreeSet<usize>,
     /// The number of failed writebacks.
     errors: u64,
     /// Whether a sync has reported the last one.
@@ -102,6 +105,7 @@ impl File {
         let had = self.now.len();
         resize(&mut self.now, len);
         self.touch(len.min(had), had);
+        self.stuck.retain(|sector| sector * SECTOR < len);
     }
 
     pub(super) fn write(&mut self, bytes: &[u8], at: usize) {
@@ -116,9 +120,37 @@ impl File {
         self.touch(at, end);
     }
 
+    /// Makes all sectors clean, and returns those that a writeback brings to the disk.
+    fn take_writable(&mut self) -> BTreeSet<usize> {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        dirty.retain(|sector| !self.stuck.contains(sector));
+        dirty
+    }
+
+    /// The bytes that the disk has of a sector.
+    fn on_disk(&self, sector: usize) -> &[u8] {
+        self.durable.chunks(SECTOR).nth(sector).unwrap_or_default()
+    }
+
+    /// Replaces the clean sectors that lie within `bytes` by what the disk has.
+    pub(super) fn drop_cached(&mut self, bytes: Range<usize>) {
+        let end = (bytes.end / SECTOR).min(self.now.len().div_ceil(SECTOR));
+        for sector in bytes.start.div_ceil(SECTOR)..end {
+            if self.dirty.contains(&sector) {
+                continue;
+            }
+            let start = sector * SECTOR;
+            let len = SECTOR.min(self.now.len() - start);
+            let mut on_disk = self.on_disk(sector).to_vec();
+            resize(&mut on_disk, len);
+            self.now[start..start + len].copy_from_slice(&on_disk);
+            self.stuck.remove(&sector);
+        }
+    }
+
     pub(super) fn sync(&mut self) {
         resize(&mut self.durable, self.now.len());
-        for sector in std::mem::take(&mut self.dirty) {
+        for sector in self.take_writable() {
             let range = sector * SECTOR..((sector + 1) * SECTOR).min(self.now.len());
             if !range.is_empty() && range.start < self.now.len() {
                 self.durable[range.clone()].copy_from_slice(&self.now[range]);
@@ -130,9 +162,15 @@ impl File {
         !self.dirty.is_empty() || self.now.len() != self.durable.len()
     }
 
-    /// Fails to write back the dirty sectors. They count as clean, and each open handle reports the error.
-    pub(super) fn lose_writeback(&mut self) {
-        self.dirty.clear();
+    /// Fails to write back the dirty sectors. They count as clean, and each open handle reports the error. With `sticks`, those that
+    /// have never had any contents on the disk get stuck.
+    pub(super) fn lose_writeback(&mut self, sticks: bool) {
+        for sector in std::mem::take(&mut self.dirty) {
+            let is_unwritten = self.on_disk(sector).iter().all(|byte| *byte == 0);
+            if sticks && is_unwritten && sector * SECTOR < self.now.len() {
+                self.stuck.insert(sector);
+            }
+        }
         self.errors += 1;
         self.is_reported = false;
     }
@@ -164,7 +202,7 @@ impl File {
         };
         let mut survived = std::mem::take(&mut self.durable);
         resize(&mut survived, len);
-        for sector in std::mem::take(&mut self.dirty) {
+        for sector in self.take_writable() {
             let start = sector * SECTOR;
             let end = (start + SECTOR).min(len);
             if start < end && random.bool() {

@@ -8,6 +8,9 @@
 //! written, and the next sync succeeds. The next sync of each handle that was open then reports the error once. A handle opened later
 //! reports it only if no other has.
 //!
+//! As on ext4 with Linux 6.12, a sector whose first writeback has failed never reaches the disk, however often it is written and synced,
+//! until it was [dropped from memory](DiskFile::drop_cached). Under the rules of Windows, writing it again is enough.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the disk: its names, its power, its settings |
@@ -154,12 +157,18 @@ impl Sim {
         self.close_all_handles();
     }
 
+    /// Returns true if failed writebacks behave as on ext4 with Linux 6.12.
+    fn is_linux(&self) -> bool {
+        self.windows.is_none()
+    }
+
     fn lose_writeback(&mut self) {
+        let sticks = self.is_linux();
         for inode in self.inodes.values_mut() {
             if let Inode::File(file) = inode
                 && file.is_dirty()
             {
-                file.lose_writeback();
+                file.lose_writeback(sticks);
             }
         }
     }

@@ -25,11 +25,15 @@ const MAX_AT_ONCE: usize = 16;
 
 impl Log {
     /// Returns a page of the records that `asked` selects, whatever channel it names. `None` means that the index is still being built,
-    /// or has changed meanwhile: call again. Blocks on the disk.
+    /// or has changed meanwhile: call again. Blocks on the disk, and in safe mode until the bucket has confirmed the owner.
     ///
     /// # Errors
-    /// [`LogError::NoIndex`]; [`LogError::TooManyKeys`]; [`LogError::Damaged`] if damaged records may belong to the answer.
+    /// [`LogError::NoIndex`]; [`LogError::TooManyKeys`]; [`LogError::Damaged`] if damaged records may belong to the answer;
+    /// [`LogError::NotOwner`].
     pub fn lookup(&self, asked: &Lookup) -> Result<Option<LookupReply>, LogError> {
+        if self.0.env.tracker.as_ref().is_some_and(|tracker| !tracker.wait_until_sole_owner()) {
+            return Err(LogError::NotOwner);
+        }
         match Search::new(&self.0, true).answer(asked) {
             Ok(reply) => Ok(Some(reply)),
             Err(Stop::Later) => Ok(None),
@@ -40,6 +44,9 @@ impl Log {
     /// As [`lookup`](Self::lookup), if that is quick and does not block. `None` says nothing about the records.
     #[must_use]
     pub fn try_lookup(&self, asked: &Lookup) -> Option<LookupReply> {
+        if self.0.env.tracker.as_ref().is_some_and(|tracker| !tracker.is_sole_owner()) {
+            return None;
+        }
         Search::new(&self.0, false).answer(asked).ok()
     }
 

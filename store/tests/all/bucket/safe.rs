@@ -1,11 +1,14 @@
 //! Safe mode: what waits for the bucket, and who takes over.
 
-use netchan_proto::Offset;
+use netchan_proto::bucket::Object;
+use netchan_proto::wire::{Lookup, Select};
+use netchan_proto::{Keys, Offset, Settings};
+use netchan_store::LogError;
 use netchan_store::bucket::{BucketMode, BucketRole};
 use netchan_store::disk::Disk;
 
 use super::*;
-use crate::rig::{durable, segment, sim_disk, try_open};
+use crate::rig::{HandClock, durable, segment, sim_disk, try_open};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -58,6 +61,38 @@ fn an_owner_that_was_cut_off_acknowledges_nothing_and_sets_its_records_aside() {
         String::from_utf8_lossy(&disk.contents(&format!("{dir}/{aside}")).unwrap())
             .contains("never acknowledged")
     );
+}
+
+// NC-BKT-026
+#[test]
+fn an_owner_that_wakes_up_answers_lookups_only_after_the_bucket_has_confirmed_it() {
+    for is_replaced in [false, true] {
+        // The bucket's thread has a clock of its own, and so notices nothing of the pause.
+        let (bucket, clock) = (Memory::default(), HandClock::default());
+        let options = safe(&bucket, HOUR).clock(Arc::new(clock.clone()));
+        let first = Owner::start(&sim_disk(1), &options).unwrap();
+        let indexed = Settings::default().keys(Keys::Indexed);
+        let log = first.store.create_expiring(&name("a"), &small(Durability::Sync), &indexed).unwrap();
+        let asked = Lookup::new(name("a"), Select::Newest("key".into()));
+        until(|| log.lookup(&asked).unwrap().is_some() && log.try_lookup(&asked).is_some());
+
+        clock.set(2 * i64::try_from(HOUR.as_nanos()).unwrap());
+        assert!(first.replica.role() == BucketRole::Owner && log.try_lookup(&asked).is_none());
+        if is_replaced {
+            let mut names =
+                (first.replica.status().entry + 1..).map(|number| Object::Entry(number).to_string());
+            let mut objects = bucket.objects();
+            let next = names.find(|name| !objects.contains_key(name));
+            objects.insert(next.unwrap(), "the claim of another node".into());
+        }
+        let answer = std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| log.lookup(&asked));
+            append(&log, "an entry follows");
+            waiting.join().unwrap()
+        });
+        assert_eq!(matches!(answer, Err(LogError::NotOwner)), is_replaced, "{answer:?}");
+        assert_eq!(answer.is_ok(), !is_replaced);
+    }
 }
 
 // NC-BKT-025

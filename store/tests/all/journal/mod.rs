@@ -1,6 +1,8 @@
 //! The commit journal: many logs share one sync (spec/34-journal.md).
 
 mod model;
+mod parallel;
+mod writeback;
 
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
@@ -204,7 +206,11 @@ fn a_failed_checkpoint_keeps_the_journal_and_is_repeated() {
     cut.lose_all();
     assert!((0..10).all(|index| records(&cut, &format!("c{index}")) == ["one"]));
     busy.wait(11);
-    assert_eq!(busy.disk.syncs() - before, 2, "the one segment, and `node`");
+    assert_eq!(
+        busy.disk.syncs() - before,
+        3,
+        "the one segment before and after it is read again, and `node`"
+    );
     busy.disk.lose_all();
     assert!(
         !has_journal(&busy.disk) && (0..10).all(|index| records(&busy.disk, &format!("c{index}")) == ["one"])
@@ -391,6 +397,65 @@ fn a_journal_of_a_later_format_is_refused() {
     assert!(matches!(try_open(&disk), Err(StoreError::LaterFormat { .. })));
 }
 
+// NC-JRN-022
+#[test]
+fn a_backup_that_is_unpacked_over_a_journal_is_refused_and_nothing_is_changed() {
+    let busy = Busy::new();
+    busy.write(7, "saved");
+    let backup = busy.disk.fork(1);
+    busy.write(10, "later");
+    let disk = busy.disk.clone();
+    disk.kill();
+    for path in busy.logs.iter().map(|log| segment(log, 0)).chain(["node".to_owned()]) {
+        disk.overwrite(&path, backup.contents(&path).unwrap());
+    }
+    let before = disk.operations();
+    for is_read_only in [true, false] {
+        disk.set_read_only(is_read_only);
+        assert!(matches!(try_open(&disk), Err(StoreError::ForeignJournal)));
+    }
+    assert!(matches!(repair(&disk, &[], false, |_| (), |_| ()), Err(StoreError::ForeignJournal)));
+    let refusal = verify(&disk, &[], |_| (), |_| ()).unwrap_err().to_string();
+    assert!(refusal.contains("into an empty directory"), "{refusal}");
+    assert_eq!(disk.operations(), before);
+
+    JOURNAL.iter().for_each(|path| disk.remove_file(path).unwrap());
+    assert_eq!(records(&disk, "c0"), ["saved"]);
+}
+
+// NC-JRN-022
+#[test]
+fn a_power_cut_while_a_missing_node_is_created_leaves_the_journal_usable() {
+    for operation in 1..12 {
+        let (disk, _) = Busy::cut();
+        disk.remove_file("node").unwrap();
+        disk.cut_power_at(operation);
+        drop(try_open(&disk));
+        disk.crash();
+        assert_eq!(records(&disk, "c0"), ["one", "two"]);
+    }
+}
+
+// NC-DSK-163
+#[test]
+fn a_shared_folder_keeps_no_page_unwritten_after_a_commit() {
+    for durability in [Durability::Sync, Durability::Interval, Durability::Os] {
+        let (disk, clock) = (SimDisk::new(1), HandClock::default());
+        let store = Store::open(Arc::new(HookedDisk::new(disk.clone()).shared()), options(&clock)).unwrap();
+        let options = LogOptions { durability, ..LogOptions::default() };
+        let create = |index| store.create_or_open(&name(&format!("c{index}")), &options).unwrap();
+        let logs: Vec<_> = (0..10).map(create).collect();
+        // The first record of a run is always synced.
+        for text in ["one", "two"] {
+            logs.iter().for_each(|log| _ = append(log, text));
+            store.run_commits(clock.now());
+        }
+        disk.lose_all();
+        assert!(!has_journal(&disk));
+        assert!(logs.iter().all(|log| records(&disk, log.name().as_str()) == ["one", "two"]), "{durability}");
+    }
+}
+
 // NC-JRN-015
 #[test]
 fn entries_do_not_replace_what_an_earlier_release_has_written_without_them() {
@@ -400,6 +465,7 @@ fn entries_do_not_replace_what_an_earlier_release_has_written_without_them() {
     append(&store.open_existing(&name("c0")).unwrap().unwrap(), "a longer record in their place");
     store.close();
     disk.rename("hidden", JOURNAL[0]).unwrap();
+    disk.remove_file("node").unwrap(); // with it, the journal is refused
     assert_eq!(problems(&disk), (19, Vec::new()));
     try_open(&disk).unwrap().close();
     assert_eq!(records(&disk, "c0"), ["a longer record in their place"]);

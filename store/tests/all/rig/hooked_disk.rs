@@ -9,11 +9,14 @@ use std::sync::{Arc, Mutex};
 use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
 
 type Hook = Box<dyn FnOnce() -> Result<()> + Send>;
+type EachSync = Arc<dyn Fn(&str) + Send + Sync>;
 
 pub(crate) struct HookedDisk {
     pub(crate) disk: SimDisk,
     hook: Mutex<Option<(String, Hook)>>,
     bad_byte: Option<(&'static str, u64)>,
+    is_shared: bool,
+    before_each_sync: Option<EachSync>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
@@ -25,6 +28,8 @@ impl HookedDisk {
             disk,
             hook: Mutex::default(),
             bad_byte: None,
+            is_shared: false,
+            before_each_sync: None,
             on_sync: Arc::default(),
             on_write: Arc::default(),
             on_writeback: Arc::default(),
@@ -34,6 +39,16 @@ impl HookedDisk {
     /// Has each read of this file fail that includes the byte.
     pub(crate) fn with_bad_byte(self, path: &'static str, byte: u64) -> HookedDisk {
         HookedDisk { bad_byte: Some((path, byte)), ..self }
+    }
+
+    /// Makes it a folder that another program may take at any time.
+    pub(crate) fn shared(self) -> HookedDisk {
+        HookedDisk { is_shared: true, ..self }
+    }
+
+    /// Calls `hook` with the path of each file that is about to be synced.
+    pub(crate) fn before_each_sync(self, hook: impl Fn(&str) + Send + Sync + 'static) -> HookedDisk {
+        HookedDisk { before_each_sync: Some(Arc::new(hook)), ..self }
     }
 
     /// Lets it happen once, before the next file is opened whose path ends like that. An error of it is the opening's.
@@ -95,7 +110,15 @@ impl Disk for HookedDisk {
         let file = self.disk.open(path, how)?;
         let (on_sync, on_write) = (Arc::clone(&self.on_sync), Arc::clone(&self.on_write));
         let bad_byte = self.bad_byte.filter(|(bad, _)| *bad == path).map(|(_, byte)| byte);
-        Ok(Arc::new(File { file, bad_byte, on_sync, on_write, on_writeback: Arc::clone(&self.on_writeback) }))
+        Ok(Arc::new(File {
+            file,
+            path: path.to_owned(),
+            bad_byte,
+            before_each_sync: self.before_each_sync.clone(),
+            on_sync,
+            on_write,
+            on_writeback: Arc::clone(&self.on_writeback),
+        }))
     }
     fn size(&self, path: &str) -> Result<u64> {
         self.disk.size(path)
@@ -115,6 +138,9 @@ impl Disk for HookedDisk {
     fn space(&self) -> Result<Space> {
         self.disk.space()
     }
+    fn is_shared(&self) -> bool {
+        self.is_shared
+    }
     fn try_lock(&self, path: &str) -> Result<Option<Box<dyn DiskLock>>> {
         self.disk.try_lock(path)
     }
@@ -122,7 +148,9 @@ impl Disk for HookedDisk {
 
 struct File {
     file: Arc<dyn DiskFile>,
+    path: String,
     bad_byte: Option<u64>,
+    before_each_sync: Option<EachSync>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
@@ -157,7 +185,11 @@ impl DiskFile for File {
         let hook = self.on_writeback.lock().unwrap().take();
         hook.map_or(Ok(()), |hook| hook())
     }
+    fn drop_cached(&self, bytes: std::ops::Range<u64>) {
+        self.file.drop_cached(bytes);
+    }
     fn sync(&self) -> Result<()> {
+        self.before_each_sync.iter().for_each(|hook| hook(&self.path));
         let hook = self.on_sync.lock().unwrap().take();
         hook.map_or(Ok(()), |hook| hook())?;
         self.file.sync()

@@ -1,0 +1,87 @@
+//! The system fails to write the segments while only the journal has their records, and tells whoever syncs them next.
+
+use super::*;
+
+/// A store whose segments the system has just failed to write, and the records of each channel.
+fn failed() -> (Busy, Vec<String>) {
+    let busy =
+        Busy::on(SimDisk::new(1), |options| StoreOptions { idle_after: std::time::Duration::MAX, ..options });
+    // They outgrow a small log, so that closing has reserved space to release.
+    let sent: Vec<_> = (0..3).map(|number| format!("{number:03000}")).collect();
+    sent.iter().for_each(|text| _ = busy.write(10, text));
+    busy.disk.lose_writeback();
+    (busy, sent)
+}
+
+#[track_caller]
+fn assert_only_in_segments(disk: &SimDisk, sent: &[String]) {
+    disk.lose_all();
+    assert!(!has_journal(disk));
+    assert!((0..10).all(|index| records(disk, &format!("c{index}")) == sent));
+}
+
+// NC-JRN-017
+#[test]
+fn a_stop_saves_the_records() {
+    let (busy, sent) = failed();
+    busy.store.close();
+    assert_only_in_segments(&busy.disk, &sent);
+}
+
+// NC-JRN-017
+#[test]
+fn a_stop_that_is_the_first_to_be_told_saves_them_too() {
+    let busy = Busy::new();
+    busy.write(10, "one");
+    busy.disk.lose_writeback();
+    busy.store.close();
+    assert_only_in_segments(&busy.disk, &["one".to_owned()]);
+}
+
+// NC-JRN-017
+#[test]
+fn a_repeated_checkpoint_saves_them_beside_the_open_logs() {
+    let (busy, sent) = failed();
+    busy.wait(31);
+    assert!(has_journal(&busy.disk));
+    busy.wait(11);
+    assert!(busy.logs.iter().all(|log| texts(log) == sent));
+    assert_only_in_segments(&busy.disk, &sent);
+}
+
+// NC-JRN-017
+#[test]
+fn a_start_or_a_repair_saves_them_although_only_a_killed_process_was_told() {
+    let tools: [fn(&SimDisk); 2] =
+        [|disk| try_open(disk).unwrap().close(), |disk| repair(disk, &[], false, |_| (), |_| ()).unwrap()];
+    for tool in tools {
+        let (busy, sent) = failed();
+        busy.wait(31);
+        busy.disk.kill();
+        tool(&busy.disk);
+        assert_only_in_segments(&busy.disk, &sent);
+    }
+}
+
+// NC-JRN-018
+#[test]
+fn a_log_acknowledges_nothing_after_a_failure_that_only_a_checkpoint_was_told() {
+    let busy = Busy::new();
+    busy.write(10, "one");
+    // The logs close their files, and those that they open later report no error that is known.
+    busy.wait(11);
+    busy.wait(11);
+    busy.disk.lose_writeback();
+    busy.wait(11);
+    let log = &busy.logs[0];
+    append(log, "refused");
+    assert!(log.sync().is_err() && log.poisoned().is_some());
+
+    let log = busy.store.open_existing(log.name()).unwrap().unwrap();
+    append(&log, "last");
+    log.sync().unwrap();
+    busy.wait(11);
+    assert_eq!(counter(&busy.store, Counter::JOURNAL_CHECKPOINTS), 1);
+    busy.disk.lose_all();
+    assert_eq!(records(&busy.disk, "c0"), ["one", "refused", "last"]);
+}
