@@ -402,7 +402,7 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Error {
         let kind = match &error {
             StoreError::Locked { .. } => ErrorKind::Locked,
-            StoreError::Damaged { .. } => ErrorKind::Damaged,
+            StoreError::Damaged { .. } | StoreError::ForeignJournal => ErrorKind::Damaged,
             StoreError::LaterFormat { .. } => ErrorKind::Unsupported,
             StoreError::Closed => ErrorKind::Closed,
             StoreError::NoChannel { .. } => ErrorKind::NoChannel,

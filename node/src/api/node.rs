@@ -228,10 +228,10 @@ impl<Rt: Runtime> Node<Rt> {
     pub fn own_status(&self) -> Rt::Output<Result<NodeStatus, Error>> {
         let node = self.0.node();
         Rt::try_run(async move {
-            match node.out_of_service() {
-                // All threads may be waiting for the bucket.
-                Some(_) => Ok(node.status()),
-                None => Rt::spawn_blocking(move || node.status()).await,
+            if node.is_held_up() {
+                Ok(node.status())
+            } else {
+                Rt::spawn_blocking(move || node.status()).await
             }
         })
     }

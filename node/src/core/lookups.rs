@@ -2,7 +2,7 @@
 
 use netchan_proto::ChannelName;
 use netchan_proto::wire::{Lookup, LookupReply};
-use netchan_store::Store;
+use netchan_store::{LogError, Store};
 
 use crate::core::node::NodeCore;
 use crate::error::Error;
@@ -23,7 +23,11 @@ impl NodeCore {
             self.store().and_then(|store| partition_of(store, asked)).unwrap_or_else(|| asked.name.clone());
         let log = self.existing_log(&name)?;
         self.store().inspect(|store| store.note_use(&name));
-        log.lookup(asked).map_err(|error| Error::from(error).of(&name))
+        match log.lookup(asked) {
+            // The node is out of service now, and the next attempt goes to wherever the channel is.
+            Err(LogError::NotOwner) => Ok(None),
+            found => found.map_err(|error| Error::from(error).of(&name)),
+        }
     }
 }
 

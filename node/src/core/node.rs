@@ -340,6 +340,11 @@ impl NodeCore {
         &self.0.stats
     }
 
+    /// Returns true if all threads may be waiting for the bucket or the disk. [`status`](Self::status) waits for neither then.
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.out_of_service().is_some() || self.store().is_some_and(|store| store.disk_stall().is_some())
+    }
+
     /// The node's version, start and time, and the values of all counters. May wait for the disk.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
@@ -347,7 +352,9 @@ impl NodeCore {
         counters.extend(self.bucket_status().into_iter().flat_map(bucket::counters));
         if let Some(store) = self.served_store() {
             counters.extend(store.counters());
-            counters.push((Counter::GROUP_FILL_PERCENT, self.groups().fill_percent() as u64));
+            if store.disk_stall().is_none() {
+                counters.push((Counter::GROUP_FILL_PERCENT, self.groups().fill_percent() as u64));
+            }
             counters.push((Counter::PATTERN_STREAMS, self.budget().streams() as u64));
             counters.push((Counter::PATTERN_STREAMS_LIMIT, self.budget().max_streams() as u64));
         }

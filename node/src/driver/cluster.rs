@@ -250,7 +250,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         // Without the file, other programs of this machine find less.
         let _ = match self.node().store() {
             None if !is_alone => {
-                std::fs::write(file, nodes.map(|node| format!("{node}\n")).collect::<String>())
+                std::fs::write(&file, nodes.map(|node| format!("{node}\n")).collect::<String>())
+                    .inspect(|()| netchan_store::files::inherit_owner(&file))
             }
             None => Ok(()),
             Some(_) => std::fs::remove_file(file),

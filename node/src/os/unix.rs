@@ -6,6 +6,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use netchan_store::files::inherit_owner;
+
 use super::{ELSEWHERE, fits_a_socket};
 
 /// Programs share a data directory through its socket.
@@ -41,7 +43,9 @@ pub fn listen_at<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io::R
     let dir = std::fs::metadata(path.parent().unwrap_or(path))?;
     let elsewhere = runtime_dir.join(format!("netchan-{:x}-{:x}.socket", dir.dev(), dir.ino()));
     let listener = listen_privately(&elsewhere, &bind)?;
-    std::fs::write(path.with_extension(ELSEWHERE), elsewhere.as_os_str().as_encoded_bytes())?;
+    let pointer = path.with_extension(ELSEWHERE);
+    std::fs::write(&pointer, elsewhere.as_os_str().as_encoded_bytes())?;
+    inherit_owner(&pointer);
     tracing::debug!(socket = %elsewhere.display(), "the data directory's file system has no sockets");
     Ok(listener)
 }
@@ -81,6 +85,7 @@ fn listen_privately<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io
         let listener = bind(&SocketPath::new(&new)?.path)?;
         std::fs::set_permissions(&new, std::fs::Permissions::from_mode(0o600))?;
         std::fs::rename(&new, path)?;
+        inherit_owner(path);
         Ok(listener)
     };
     let listener = listen();

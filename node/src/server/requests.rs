@@ -30,8 +30,7 @@ pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
         return shared.refuse(stream, keeps_port());
     }
     shared.asks_for_deletions |= matches!(request, Request::Deletions(_));
-    if needs_no_store(&request) && shared.node.out_of_service().is_some() {
-        // All threads may be waiting for the bucket.
+    if needs_no_store(&request) && shared.node.is_held_up() {
         let reply = handle(&shared.node, &shared.peer, shared.rights(), request);
         return shared.answer(stream, reply);
     }

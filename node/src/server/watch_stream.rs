@@ -123,6 +123,8 @@ impl WatchStream {
         }
         self.is_reading = true;
         shared.jobs.push(self.id, move || {
+            let missing = ends.channels.iter().filter(|end| is_missing(end));
+            store.prepare_infos(&missing.map(|end| end.name.clone()).collect::<Vec<_>>());
             for end in ends.channels.iter_mut().filter(|end| is_missing(end)) {
                 *end = store.end(end.name.clone());
             }

@@ -2,6 +2,7 @@
 
 mod format;
 mod gauge;
+mod lister;
 mod monitor;
 mod process;
 mod server;

@@ -6,6 +6,7 @@ use netchan::{ChannelName, ErrorKind, Node};
 use serde_json::Value;
 
 use super::format;
+use super::lister::Lister;
 use super::text::Snapshot;
 use super::traffic::Traffic;
 use crate::cache::Cached;
@@ -26,10 +27,11 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn new(node: &Node, http: Option<Traffic>) -> Monitor {
         let asked = node.clone();
+        let lister = Lister::new();
         let page = Cached::new(move || {
-            let (node, http) = (asked.clone(), http.clone());
+            let (node, lister, http) = (asked.clone(), lister.clone(), http.clone());
             async move {
-                let snapshot = Snapshot::take(&node).await.map_err(|error| error.to_string())?;
+                let snapshot = Snapshot::take(&node, &lister).await.map_err(|error| error.to_string())?;
                 snapshot.text(http).map(Bytes::from).map_err(|error| error.to_string())
             }
         });
@@ -75,6 +77,11 @@ pub(crate) fn health() -> Response {
 
 /// `/ready`: fails unless clients get channels from the node, be it through the program that has the data directory open.
 pub(crate) async fn ready(node: Option<&Node>, listens: bool) -> Response {
+    // This comes first, since the next check needs the disk.
+    if let Some(wait) = node.and_then(Node::disk_stall) {
+        let why = format!("not ready: the disk has been stalled for {} s\n", wait.as_secs());
+        return plain(StatusCode::SERVICE_UNAVAILABLE, why);
+    }
     if let Some(node) = node
         && let Err(error) = node.check_directory().await
     {

@@ -16,6 +16,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::gauge::{encode_gauge, unix_seconds};
+use super::lister::Lister;
 use super::process::Process;
 use super::traffic::Traffic;
 use crate::members::state;
@@ -54,18 +55,20 @@ struct Readers {
 }
 
 impl Snapshot {
-    /// Asks the node. If another process has the data directory open, the channels are in the metrics of that process.
-    pub(super) async fn take(node: &Node) -> Result<Snapshot, Error> {
+    /// Asks the node. If another process has the data directory open, the channels are in the metrics of that process. While
+    /// the disk is stalled, they are left out, so that the page can tell of that.
+    pub(super) async fn take(node: &Node, lister: &Lister) -> Result<Snapshot, Error> {
         let status = node.own_status().await?;
-        let (infos, readers, mut groups, mut cursors) = if node.is_holder() {
+        let (infos, readers, mut groups, mut cursors) = if node.is_holder() && node.disk_stall().is_none() {
             let (groups, cursors) = (node.own_groups().await?, node.own_cursors().await?);
-            (node.channels("").await?, node.readers("").await?, groups, cursors)
+            (lister.channels(node).await?, node.readers("").await?, groups, cursors)
         } else {
             Default::default()
         };
         groups.truncate(MAX_CHANNELS);
         cursors.truncate(MAX_CHANNELS);
-        let omitted = infos.len().saturating_sub(MAX_CHANNELS);
+        let all = usize::try_from(status.counters.channels().unwrap_or(0)).unwrap_or(usize::MAX);
+        let omitted = all.max(infos.len()) - infos.len().min(MAX_CHANNELS);
         let mut readers = readers_by_channel(&readers);
         let mut by_channel: HashMap<ChannelName, Vec<CursorInfo>> = HashMap::new();
         for cursor in cursors {
@@ -273,7 +276,8 @@ impl Collector for Snapshot {
         self.info(encoder)?;
         self.counters(encoder)?;
         self.syncs(encoder)?;
-        let help = "Channels without metrics of their own, because there are too many.";
+        let help =
+            "Channels without metrics of their own, because there are too many, or they wait for the disk.";
         encode_gauge(encoder, "channels_omitted", help, None, self.omitted as u64)?;
         self.channels(encoder)?;
         self.cursors(encoder)?;

@@ -1,7 +1,10 @@
 //! The methods for programs that serve a node's channels by another protocol.
 
 use netchan_proto::wire::Note;
-use netchan_proto::{ChannelName, Permissions, ProducerId, Rights, Settings, Token};
+use std::time::Duration;
+
+use netchan_proto::{ChannelName, LogInfo, Permissions, ProducerId, Rights, Settings, Token};
+use netchan_store::Store;
 
 use super::Node;
 use crate::api::time_limit::RunInTime;
@@ -31,6 +34,33 @@ impl<Rt: Runtime> Node<Rt> {
     #[doc(hidden)]
     pub fn is_shutting_down(&self) -> bool {
         self.0.is_draining()
+    }
+
+    /// A number that grows while the node writes to its disk or its bucket. It tells a slow shutdown from one that hangs.
+    #[doc(hidden)]
+    pub fn storage_progress(&self) -> u64 {
+        let node = self.0.node();
+        let uploaded = node.bucket_status().map_or(0, |status| status.uploaded_bytes);
+        node.store().map_or(0, Store::disk_operations) + uploaded
+    }
+
+    /// The time for which a write or sync has been waiting, if the disk counts as stalled.
+    #[doc(hidden)]
+    pub fn disk_stall(&self) -> Option<Duration> {
+        self.0.node().store()?.disk_stall()
+    }
+
+    /// This node's own channels that can be described without their recovery, and without a wait for another use of them.
+    ///
+    /// # Errors
+    /// Fails if the runtime is shutting down.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn ready_channels(&self) -> Rt::Output<Result<Vec<LogInfo>, Error>> {
+        let node = self.0.node();
+        Rt::try_run(Rt::spawn_blocking(move || node.store().map(Store::list_ready).unwrap_or_default()))
     }
 
     /// Direct access to the logs, while this node serves them itself.

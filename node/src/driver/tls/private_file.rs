@@ -27,7 +27,11 @@ fn write(path: &Path, options: &mut OpenOptions, content: &[u8]) -> io::Result<(
     if let Some(dir) = path.parent() {
         dirs.recursive(true).create(dir)?;
     }
+    let is_new = !path.exists();
     let mut file = options.create(true).open(path)?;
+    if is_new {
+        netchan_store::files::inherit_owner(path);
+    }
     file.write_all(content)?;
     file.sync_all()
 }
