@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `args` | the command line: flags, their values, help |
+//! | `open_nodes` | the nodes of this run, which are closed at its end |
 //! | `exit`, `stop`, `allocator`, `limits` | exit codes; Ctrl-C and SIGTERM; memory returned to the system; limits of files |
 //! | `secret_args` | tokens on the command line, hidden from other users |
 //! | `terminal` | status lines, logs, progress bars, tables, and what is safe to show |
@@ -39,6 +40,7 @@ mod http;
 mod init;
 mod input;
 mod limits;
+mod open_nodes;
 mod output;
 mod secret_args;
 mod settings;
@@ -176,7 +178,12 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         let _ = command.await;
         Err(error)
     });
+    let closed = runtime.block_on(open_nodes::close());
     // A thread may still block in a read of stdin.
     runtime.shutdown_background();
-    exit
+    match (exit, closed) {
+        // Any other end has a reason of its own, which this error would hide.
+        (Ok(Exit::Done), Err(error)) => Err(error.into()),
+        (exit, _) => exit,
+    }
 }

@@ -1,19 +1,24 @@
 //! Signals. The first Ctrl-C or SIGTERM asks for a clean stop, the second exits at once. SIGHUP asks to open output files again, or
 //! to read the files with tokens again.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use anyhow::Result;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{self, SignalKind, signal};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::exit::Exit;
+use crate::open_nodes;
 
-/// How long a clean stop may take, for instance while the output blocks.
+/// How long a clean stop may make no progress, for instance while the output blocks.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a stop is asked for its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the last message may wait. Stderr may be the very pipe that blocks the stop.
+const MESSAGE_TIME: Duration = Duration::from_millis(500);
 /// Signals that follow one so soon are the same request: a launcher such as `npm start` or `timeout` passes on a signal that the whole group
 /// has got. A shorter time would miss that on a busy machine, and a longer one would swallow a second Ctrl-C.
 const ECHO_TIME: Duration = Duration::from_millis(200);
@@ -34,7 +39,10 @@ impl Stop {
         let mut asked = stop.clone();
         tokio::spawn(async move {
             let exit = asked.wait().await;
-            let _ = timeout(STOP_TIMEOUT, again.wait()).await;
+            tokio::select! {
+                _ = again.wait() => {}
+                () = wait_until_stuck(open_nodes::shutdown_progress) => report_giving_up().await,
+            }
             std::process::exit(exit as i32);
         });
         Ok(stop)
@@ -75,6 +83,37 @@ impl Stop {
             // The task above is gone: there will be no signal.
             Err(_) => std::future::pending().await,
         }
+    }
+}
+
+/// Ready once `progress` has not changed for [`STOP_TIMEOUT`].
+async fn wait_until_stuck(progress: impl Fn() -> Option<u64>) {
+    let mut known = progress();
+    let mut advanced_at = Instant::now();
+    while advanced_at.elapsed() < STOP_TIMEOUT {
+        sleep(PROGRESS_INTERVAL).await;
+        let now = progress();
+        if now != known {
+            known = now;
+            advanced_at = Instant::now();
+        }
+    }
+}
+
+async fn report_giving_up() {
+    let why = match open_nodes::shutdown_progress() {
+        Some(_) => "the disk or the bucket does not answer",
+        None => "the output, a command or a peer does not go on",
+    };
+    let text = format!(
+        "netchan: giving up the clean stop after {} s without progress: {why}. The next start recovers as after a kill\n",
+        STOP_TIMEOUT.as_secs()
+    );
+    // The runtime's threads for blocking work may all be waiting for the disk.
+    let (written, is_written) = oneshot::channel();
+    let write = move || written.send(io::stderr().write_all(text.as_bytes()));
+    if std::thread::Builder::new().spawn(write).is_ok() {
+        let _ = timeout(MESSAGE_TIME, is_written).await;
     }
 }
 
@@ -169,4 +208,18 @@ impl Hangup {
 
 fn has_terminal() -> bool {
     io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_is_given_up_ten_seconds_after_its_last_progress() {
+        for advances_for in [0, 3, 100] {
+            let began = Instant::now();
+            wait_until_stuck(|| Some(began.elapsed().as_secs().min(advances_for))).await;
+            assert_eq!(began.elapsed().as_secs(), advances_for + 10);
+        }
+    }
 }

@@ -22,6 +22,7 @@ use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::input::files::{self, Reading};
 use crate::input::{Step, on_a_thread};
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::blocking::Blocking;
 use crate::terminal::closed_stream::was_closed;
@@ -62,7 +63,7 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
         Some(_) => args.home.away()?,
         None => args.home.here_or_in(&args.cluster)?,
     };
-    let node = node.start().await?;
+    let node = open_nodes::start(node).await?;
     let mut is_in_cluster = false;
     if target.remote.is_none() {
         let found = tokio::select! {

@@ -17,6 +17,7 @@ use crate::connect::partitions::{apply, has_partitions, infos, partitions};
 use crate::connect::selection::{Selection, select};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::terminal::prompt::{confirm, require_terminal};
 use crate::terminal::status::Status;
 use crate::terminal::stdout::print;
@@ -38,7 +39,7 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
         Vec::new()
     } else {
         let builder = if remote.is_some() { args.home.away()? } else { args.home.here(true)? };
-        let node = builder.start().await?;
+        let node = open_nodes::start(builder).await?;
         let channels = node.channels(&args.place).await?;
         if channels.is_empty()
             && remote.is_none()
@@ -75,7 +76,7 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
 
 /// Lists the channels of all members, each with the address of its node.
 async fn ls_of_cluster(args: &args::Ls, status: Status) -> Result<Exit> {
-    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     let (found, exit) = of_cluster(&node, &args.cluster, &args.place, status).await?;
     let rows: Vec<_> = found.into_iter().map(|(_, target, info)| (target, info)).collect();
     let lines = match args.json {
@@ -149,7 +150,7 @@ pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
     let mut target: Target = args.target.parse()?;
     let node = match target.remote {
         Some(_) => args.home.reach(&target).await?,
-        None => existing::finder(&args.home, &args.cluster)?.start().await?,
+        None => open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?,
     };
     let mut is_elsewhere = false;
     if target.remote.is_none()

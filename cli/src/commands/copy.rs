@@ -21,6 +21,7 @@ use crate::connect::existing;
 use crate::connect::partitions::{has_partitions, partitions};
 use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -82,9 +83,9 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         _ => args.home.here(true)?,
     };
     let mut stop = Stop::listen()?;
-    let source = builder.start().await?;
+    let source = open_nodes::start(builder).await?;
     let destination = match other_home {
-        Some(home) => home.here(true)?.start().await?,
+        Some(home) => open_nodes::start(home.here(true)?).await?,
         None => source.clone(),
     };
     let nodes = Nodes { source, destination };

@@ -15,6 +15,7 @@ use crate::commands::groups::groups;
 use crate::connect::existing;
 use crate::connect::partitions::has_partitions;
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::terminal::status::Status;
 use crate::terminal::stdout::print;
 use crate::terminal::table::{Column, fields, table};
@@ -79,7 +80,7 @@ async fn matching(node: &Node, pattern: &str) -> Result<Vec<CursorInfo>> {
 async fn start(home: &args::Home, place: &str) -> Result<Node> {
     existing::require(home, place)?;
     let builder = if parse_names(place)?.0.is_some() { home.away()? } else { home.here(true)? };
-    Ok(builder.start().await?)
+    Ok(open_nodes::start(builder).await?)
 }
 
 /// The channels whose cursor a command is about: the one that it names, or else its partitions or the channels that match a pattern.

@@ -16,6 +16,7 @@ use crate::connect::members::{self, Found};
 use crate::connect::timeout::{ConnectTimeout, RECONNECT, Seen};
 use crate::connect::{existing, via};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::settings::node;
 use crate::terminal::blocking::Blocking;
 use crate::terminal::closed_stream::was_closed;
@@ -75,7 +76,7 @@ async fn start_node(args: &args::Get, target: &mut Target, status: Status) -> Re
     if !args.cluster.is_given() {
         existing::require(&args.home, &args.target)?;
     }
-    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     let waits = args.wait.is_some_and(|wait| !wait.is_zero());
     match members::locate(&node, &target.name, None, status).await {
         Ok(Found::At(remote)) => target.remote = Some(remote),

@@ -13,6 +13,7 @@ use crate::args::{self, Cluster, Home};
 use crate::connect::existing;
 use crate::connect::members::{address, gone, holders, json, list, state};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::output::closed::{reader_gone, stdout};
 use crate::stop::Stop;
 use crate::terminal::status::Status;
@@ -91,7 +92,7 @@ async fn find_matching(node: &Node, args: &args::Find, status: Status) -> Result
 }
 
 async fn start(home: &Home, cluster: &Cluster) -> Result<Node> {
-    Ok(existing::finder(home, cluster)?.start().await?)
+    Ok(open_nodes::start(existing::finder(home, cluster)?).await?)
 }
 
 fn member_table(members: &[MemberInfo]) -> Vec<String> {

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::args;
 use crate::connect::{existing, holder, members};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::status::Status;
 
@@ -24,7 +25,7 @@ pub(crate) async fn run(args: args::Retire, status: Status) -> Result<Exit> {
         bail!("there is no data directory {}; --data-dir names another one", dir.display());
     }
     let mut stop = Stop::listen()?;
-    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     let retiring = async {
         match (&args.pattern, &args.gone) {
             (Some(pattern), _) => {

@@ -23,6 +23,7 @@ use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
 use crate::http::{HttpPort, MetricsPort};
+use crate::open_nodes;
 use crate::output::closed;
 use crate::settings::node;
 use crate::settings::reload::{reload, reload_certificates};
@@ -286,7 +287,7 @@ async fn serve_stdio(args: &args::Serve) -> Result<Exit> {
         || closed::stdout().is_ok_and(|stdout| closed::has_no_reader(&stdout, Some(&Timespec::default())));
     let socket = home.data_dir()?.join("socket");
     for _ in 0..MAX_TRIES {
-        match args.listen.peers.apply_to(home.here(false)?.created(created(args))).start().await {
+        match open_nodes::start(args.listen.peers.apply_to(home.here(false)?.created(created(args)))).await {
             Ok(node) => {
                 let served = node.serve_stream(join(stdin(), stdout()), Side::Listener).await;
                 node.shutdown(SHUTDOWN).await?;

@@ -8,6 +8,7 @@ use netchan::{LogInfo, Names, Node, Target, parse_names};
 use super::existing;
 use crate::args::Home;
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::terminal::events::reason;
 use crate::terminal::status::Status;
 
@@ -28,7 +29,7 @@ pub(crate) async fn select(home: &Home, text: &str) -> Result<(Node, Selection)>
         return Ok((home.reach(&target).await?, Selection::One(target)));
     };
     let builder = if remote.is_some() { home.away()? } else { home.here(true)? };
-    let node = builder.start().await?;
+    let node = open_nodes::start(builder).await?;
     let found = node.channels(text).await?;
     if found.is_empty() {
         bail!("no channel matches {text}");

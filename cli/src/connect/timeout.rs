@@ -3,17 +3,18 @@
 //! The library itself waits forever, since either side may start first. The program stops waiting for a host that does not answer,
 //! a `--via` command that ends or a channel that nobody creates, if it was asked for what is there now.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use netchan::{Error, ErrorKind, Event};
+use netchan::{ChannelName, Error, ErrorKind, Event};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connect::holder;
 use crate::terminal::events::reason;
 use crate::terminal::status::Status;
-use crate::terminal::units::age;
+use crate::terminal::units::{age, counted};
 
 /// The limit for a lost connection to come back, where waiting is limited and `--wait` was not given.
 pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
@@ -45,7 +46,12 @@ pub(crate) struct ConnectTimeout {
     is_pattern: bool,
     /// Since when there is no connection or no channel, and why.
     missing: Option<(Instant, Error)>,
-    /// When to say so.
+    /// The channels of a pattern that their node cannot open, with the reason. One that follows waits for them for ever.
+    unreadable: BTreeMap<ChannelName, Error>,
+    follows: bool,
+    /// The time when a record last arrived while there were any, or when one was last reported.
+    unreadable_since: Instant,
+    /// When to say that there is no connection or no channel.
     report_at: Option<Instant>,
     was_reported: bool,
     silent_owner: Option<SilentOwner>,
@@ -92,6 +98,9 @@ impl ConnectTimeout {
             is_handed_over: false,
             is_pattern: target.contains('*'),
             missing: None,
+            unreadable: BTreeMap::new(),
+            follows,
+            unreadable_since: Instant::now(),
             report_at: None,
             was_reported: false,
             silent_owner: None,
@@ -157,6 +166,16 @@ impl ConnectTimeout {
                 let is_brief = self.was_connected || self.is_local || self.silent_owner.is_some();
                 self.report_at.get_or_insert(if is_brief { now + NODE_STARTS } else { now });
                 self.set_missing(why.clone(), now);
+            }
+            Event::Unavailable { channel, why }
+                if !self.follows && matches!(why.kind(), ErrorKind::DiskFull | ErrorKind::Io) =>
+            {
+                self.unreadable.insert(channel.clone(), why.clone());
+                self.unreadable_since = now;
+            }
+            Event::Left { channel, .. } => {
+                self.unreadable.remove(channel);
+                self.unreadable_since = now;
             }
             Event::GoingAway { .. } => self.is_handed_over = self.uses_directory,
             Event::Waiting => {
@@ -261,12 +280,18 @@ impl ConnectTimeout {
     fn note(&mut self, seen: Seen) {
         match seen {
             Seen::Event(event) => self.see(&event, Instant::now()),
-            Seen::Records => self.set_connected(),
+            Seen::Records => {
+                self.set_connected();
+                self.unreadable_since = Instant::now();
+            }
         }
     }
 
     /// A record has arrived. The events that tell of its connection may wait behind many more.
     pub(crate) fn see_record(&mut self, status: Status) {
+        if !self.unreadable.is_empty() {
+            self.unreadable_since = Instant::now();
+        }
         if self.was_reported {
             self.set_connected();
             self.report_connected(status);
@@ -327,8 +352,23 @@ impl ConnectTimeout {
                     _ => anyhow::Error::msg(text),
                 }
             }
-            _ => std::future::pending().await,
+            _ => self.at_unreadable_deadline().await,
         }
+    }
+
+    /// Ready when only channels are left that cannot be opened. A full disk gets the time of a missing channel, and another error that of
+    /// a lost connection.
+    async fn at_unreadable_deadline(&self) -> anyhow::Error {
+        let Some(why) = self.unreadable.values().next() else { return std::future::pending().await };
+        let limit = if why.kind() == ErrorKind::DiskFull { self.first } else { self.later };
+        let Some(deadline) =
+            limit.and_then(|limit| self.unreadable_since.checked_add(limit.max(NODE_STARTS)))
+        else {
+            return std::future::pending().await;
+        };
+        sleep_until(deadline).await;
+        let count = counted(self.unreadable.len() as u64, "channel");
+        anyhow::anyhow!("{}: {count} cannot be read ({why}); to wait longer, use --wait", self.target)
     }
 }
 

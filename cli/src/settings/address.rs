@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use netchan::{DEFAULT_PORT, host_without_port, missing_port};
 
 use crate::args::{Command, Home};
+use crate::open_nodes;
 use crate::settings::file::Config;
 
 /// How long the node that lists the channels may take to release the data directory.
@@ -74,7 +75,7 @@ async fn has_channels(home: &Home, prefix: &str) -> Result<bool> {
     if !home.data_dir()?.exists() {
         return Ok(false);
     }
-    let node = home.here(true)?.start().await?;
+    let node = open_nodes::start(home.here(true)?).await?;
     let channels = node.channels(format!("./{prefix}")).await;
     node.shutdown(SHUTDOWN).await?;
     Ok(!channels?.is_empty())

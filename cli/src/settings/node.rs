@@ -13,6 +13,7 @@ use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, Command, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
+use crate::open_nodes;
 use crate::settings::defaults;
 use crate::settings::tokens::{self, Role};
 
@@ -111,7 +112,7 @@ impl Home {
     /// Starts a node that can open `target`.
     pub(crate) async fn reach(&self, target: &Target) -> Result<Node> {
         let builder = if target.remote.is_some() { self.away()? } else { self.here(true)? };
-        Ok(builder.start().await?)
+        Ok(open_nodes::start(builder).await?)
     }
 }
 
@@ -159,7 +160,7 @@ pub(crate) async fn start_with(
     let builder =
         listen.advertise.iter().fold(builder, |builder, address| builder.advertise(address.to_string()));
     // Others could not reach a node that only goes through another program's, and leaving takes time.
-    builder.join_as_holder(true).start().await.map_err(listen_error)
+    open_nodes::start(builder.join_as_holder(true)).await.map_err(listen_error)
 }
 
 /// As much of the host's name as members can be told. On Linux that is all of it.

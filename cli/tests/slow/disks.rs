@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::program::{Output, TestDir};
+use crate::program::{Output, TestDir, is_missing};
 
 /// Runs a shell script in the test's directory. `$NC` is the program.
 pub(crate) fn shell(dir: &TestDir, script: &str) -> Output {
@@ -199,4 +199,23 @@ fn the_share_that_stays_free_is_an_option() {
     assert!(said.contains("100 %"), "{said}");
     shell(&dir, "echo 1 | $NC send x --min-free-percent 0").success();
     dir.run("send x --min-free-percent 101").code(2);
+}
+
+#[test]
+fn a_read_only_snapshot_of_btrfs_can_be_read() {
+    let script =
+        "truncate -s 200M image && mkfs.btrfs -q image >said && mkdir m && mount -o loop image m || exit 77
+        btrfs -q subvolume create m/data; seq 3 | $NC send x --data-dir m/data
+        btrfs -q subvolume snapshot -r m/data m/backup
+        $NC recv x --data-dir m/backup --from earliest --no-follow";
+    // A user namespace cannot mount this file system.
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh"]);
+    if !rustix::process::geteuid().is_root() || is_missing("mkfs.btrfs") {
+        return netchan_suite::skip("root and btrfs-progs");
+    }
+    match run_shell(&TestDir::new(), command, script) {
+        output if output.status.code() == Some(77) => netchan_suite::skip("loop devices and btrfs"),
+        output => assert_eq!(output.success().lines(), ["1", "2", "3"]),
+    }
 }

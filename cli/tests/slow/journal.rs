@@ -11,7 +11,8 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use crate::cursors::serve;
-use crate::program::{Random, TestDir, wait_until};
+use crate::disks::{shell, with_mounts};
+use crate::program::{Random, TestDir, has_line_with, is_missing, wait_until};
 
 const CHANNELS: usize = 40;
 
@@ -109,19 +110,81 @@ fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
     println!("{kills} kills, {} records", acknowledged.iter().sum::<u64>());
 }
 
+/// The directory of a node that was killed under load, and the number of records in each channel.
+fn killed_under_load() -> (TestDir, Vec<u64>) {
+    let dir = TestDir::new();
+    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let load = Load::start(&address);
+    load.wait_for_rounds(&dir);
+    let acknowledged = load.stop();
+    node.kill();
+    (dir, acknowledged)
+}
+
+// NC-JRN-020
+#[test]
+fn every_command_that_opens_the_directory_leaves_no_journal_also_if_it_fails() {
+    if is_missing("strace") {
+        return;
+    }
+    let (dir, _) = killed_under_load();
+    let commands = [
+        "ls",
+        "ls missing",
+        "info c/1",
+        "info missing",
+        "cursor ls",
+        "seal c/1",
+        "create new",
+        "get c/1 key",
+    ];
+    for command in commands {
+        // The checkpoint of the start takes longer than the command.
+        let slowly = "strace -f -qq -o calls -e trace=fdatasync -e inject=fdatasync:delay_exit=100000";
+        let script =
+            format!("rm -rf copy; cp -a data copy; {slowly} $NC {command} --data-dir copy >said; ls copy");
+        let files = shell(&dir, &script).lines();
+        assert!(files.contains(&"node".to_owned()) && !files.contains(&"journal.0".to_owned()), "{command}");
+    }
+}
+
+// NC-DSK-164
+#[test]
+fn commands_of_root_leave_all_files_to_the_owner_of_the_directory() {
+    if !rustix::process::geteuid().is_root() {
+        return netchan_suite::skip("root");
+    }
+    let (dir, _) = killed_under_load();
+    let script = "set -e; rm data/LOCK; chown -R 65534:65534 data
+        $NC ls >listed; echo one | $NC send new --listen 127.0.0.1:0 --keys indexed --key k; $NC set c/1 --keep-age 1d >said
+        $NC recv new --from earliest --no-follow --cursor reader; $NC repair >said
+        find data ! -user 65534 -o ! -group 65534";
+    assert_eq!(shell(&dir, script).success().lines(), ["one"]);
+}
+
+// NC-JRN-014
+#[test]
+fn a_pattern_ends_with_an_error_if_a_full_disk_keeps_channels_from_opening() {
+    let (dir, _) = killed_under_load();
+    // Only the journal has the newest records, as after a power cut.
+    let script = "mkdir small && mount -t tmpfs -o size=32m tmpfs small || exit 77
+        echo readable | $NC send c/whole --data-dir whole; truncate -s 4096 data/channels/*/*.log
+        cp -a data small; cp -a whole/channels small/data; cat /dev/zero >small/other
+        exec $NC recv 'c/*' --from earliest --no-follow --format %s --data-dir small/data";
+    let Some(output) = with_mounts(&dir, script) else { return };
+    let output = output.code(1);
+    assert!(has_line_with(&output.stderr, &["c/*", "cannot be read", "No space left"]), "{}", output.stderr);
+    assert!(output.lines().contains(&"readable".to_owned()));
+}
+
 // NC-JRN-002, NC-JRN-020
 #[test]
 fn c293ab1_refuses_a_directory_with_a_journal_and_reads_it_after_a_clean_stop() {
     let Ok(program) = std::env::var("NETCHAN_C293AB1") else {
         return netchan_suite::skip("the program of the release c293ab1 in NETCHAN_C293AB1");
     };
-    let dir = TestDir::new();
+    let (dir, acknowledged) = killed_under_load();
     let old = |words: &str| dir.spawn_command(dir.shell(&format!("set -f; '{program}' {words}"))).wait();
-    let (node, address) = serve(&dir, "127.0.0.1:0");
-    let load = Load::start(&address);
-    load.wait_for_rounds(&dir);
-    let acknowledged = load.stop();
-    node.kill();
     for words in [RECEIVE, "verify", "repair"] {
         let refused = old(words);
         assert!(

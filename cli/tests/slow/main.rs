@@ -67,6 +67,8 @@ mod sent_before;
 #[cfg(target_os = "linux")]
 mod shared_folders;
 mod sigkill;
+#[cfg(target_os = "linux")]
+mod slow_disks;
 mod slow_links;
 mod system_calls;
 mod takeover;

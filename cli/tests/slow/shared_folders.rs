@@ -64,3 +64,18 @@ fn an_export_to_fuse_syncs_each_file() {
         run(script).inspect(|lines| assert_eq!(*lines, ["20"]));
     }
 }
+
+#[test]
+fn an_export_to_overlayfs_syncs_each_file() {
+    let script = r#"mkdir m && mount -t tmpfs tmpfs m && mkdir m/lower m/upper m/work merged || exit 77
+        mount -t overlay -o lowerdir=m/lower,upperdir=m/upper,workdir=m/work overlay merged || exit 77
+        seq 20 | "$NC" send x
+        strace -f -y -o calls -e trace=fsync,fdatasync \
+            "$NC" recv x --from earliest --no-follow --output merged/records/ --files --position at
+        grep -c 'sync(.*merged/records/' calls"#;
+    if !is_missing("strace") {
+        with_mounts(&TestDir::new(), script)
+            .map(|it| it.success().lines())
+            .inspect(|lines| assert_eq!(*lines, ["20"]));
+    }
+}

@@ -10,6 +10,7 @@ use super::SHUTDOWN;
 use crate::args;
 use crate::connect::existing;
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::events::print_missing;
 use crate::terminal::status::Status;
@@ -31,7 +32,7 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
     }
     let is_away = parse_names(&args.from)?.0.is_some() && parse_names(&args.to)?.0.is_some();
     let mut stop = Stop::listen()?;
-    let node = if is_away { args.home.away()? } else { args.home.here(true)? }.start().await?;
+    let node = open_nodes::start(if is_away { args.home.away()? } else { args.home.here(true)? }).await?;
 
     let exit = Arc::new(Mutex::new(Exit::Done));
     let gravest = Arc::clone(&exit);

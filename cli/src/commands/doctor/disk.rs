@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use netchan::StoreOptions;
+use netchan_proto::limits::DISK_STALL;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use super::Finding;
 use crate::connect::holder::{Holder, holder};
@@ -21,13 +24,36 @@ const SLOW_SYNC: Duration = Duration::from_millis(50);
 /// Less free space than this is reported, whatever the percentage.
 const LOW_SPACE: u64 = 1 << 30;
 
-/// Checks the directory, and returns the program that uses it.
-pub(crate) fn check(dir: &Path, options: &StoreOptions, all: &mut Vec<Finding>) -> Holder {
+/// Checks the directory, and returns the program that uses it. A disk that is stalled keeps a thread, and not the other checks.
+pub(crate) async fn check(dir: &Path, options: StoreOptions, all: &mut Vec<Finding>) -> Holder {
     let holder = holder(dir);
+    let (owned_dir, user) = (dir.to_owned(), holder_text(&holder));
+    let tried = spawn_blocking(move || try_out(&owned_dir, &user, &options));
+    match timeout(SYNC_TIME + DISK_STALL, tried).await {
+        Ok(Ok(findings)) => all.extend(findings),
+        _ => all.push(stalled(&dir.display().to_string(), DISK_STALL)),
+    }
+    holder
+}
+
+/// The finding for a disk on which a write or sync does not return.
+pub(super) fn stalled(of: &str, wait: Duration) -> Finding {
+    let what =
+        format!("the disk of {of} is stalled: a write or sync has been waiting for {} s", wait.as_secs());
+    Finding::problem(
+        "disk",
+        what,
+        "look at `dmesg` and at the volume's limits; a node goes on when its disk does",
+    )
+}
+
+/// Writes to the directory, and times some syncs. `user` says which program uses it.
+fn try_out(dir: &Path, user: &str, options: &StoreOptions) -> Vec<Finding> {
+    let mut all = Vec::new();
     // If the directory does not exist yet, the checks apply to the one in which it will be created.
     let Some(there) = dir.ancestors().map(above).find(|above| above.exists()) else {
         all.push(Finding::problem("data", format!("{} has no parent directory", dir.display()), OTHER));
-        return holder;
+        return all;
     };
     let file = tempfile::tempfile_in(&there);
     all.push(match &file {
@@ -37,9 +63,7 @@ pub(crate) fn check(dir: &Path, options: &StoreOptions, all: &mut Vec<Finding>) 
         Err(error) => {
             Finding::problem("data", format!("cannot write to {}: {error}", there.display()), OTHER)
         }
-        Ok(_) if there == dir => {
-            Finding::ok("data", format!("{} is writable; {}", dir.display(), holder_text(&holder)))
-        }
+        Ok(_) if there == dir => Finding::ok("data", format!("{} is writable; {user}", dir.display())),
         Ok(_) => Finding::ok(
             "data",
             format!("{} does not exist yet; it is created when it is needed", dir.display()),
@@ -49,7 +73,7 @@ pub(crate) fn check(dir: &Path, options: &StoreOptions, all: &mut Vec<Finding>) 
     if let Ok(file) = file {
         all.push(syncs(file));
     }
-    holder
+    all
 }
 
 const OTHER: &str = "choose another --data-dir, or give this user write access";

@@ -97,7 +97,7 @@ pub(crate) async fn run(args: args::Doctor, settled: &Settled) -> Result<Exit> {
     let mut all = vec![config(settled)];
     let own = match args.home.data_dir() {
         Ok(dir) => {
-            let holder = disk::check(&dir, &args.home.store_options(), &mut all);
+            let holder = disk::check(&dir, args.home.store_options(), &mut all).await;
             all.extend(times::check(&dir));
             all.extend(nodes::check_id(&dir, &holder));
             nodes::check_local(&args.home, &dir, holder, &mut all).await

@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 use netchan::unless_silent;
 use netchan::{BucketStatus, ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
 use netchan_formats::time;
-use netchan_proto::limits::PEER_TIMEOUT;
+use netchan_proto::limits::{DISK_STALL, PEER_TIMEOUT};
 use netchan_store::ClusterFile;
 
-use super::{Finding, bucket, tables};
+use super::{Finding, bucket, disk, tables};
 use crate::args::{self, Home};
 use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;
@@ -52,6 +52,7 @@ pub(crate) async fn check_local(
             let what = format!("{name} serves {} and answers in {:.1?}", dir.display(), answer.took);
             all.push(Finding::ok("node", what));
             all.extend(check_members(&members));
+            all.extend(check_stall("this node", &answer.status));
             all.extend(tables::check("this node", &answer.status.counters));
             let used = answer.bucket.map(|status| bucket::check("this node", &status));
             all.extend(used.or_else(|| bucket::check_unused(dir)));
@@ -88,6 +89,12 @@ pub(crate) fn check_id(dir: &Path, holder: &Holder) -> Option<Finding> {
         Holder::Some(_) => Finding::problem("id", format!("this node has the same id as {clones}"), help),
         _ => Finding::warning("id", format!("when this node last ran, it had the same id as {clones}"), help),
     })
+}
+
+/// Reports a write or sync that does not return.
+fn check_stall(node: &str, status: &NodeStatus) -> Option<Finding> {
+    let wait = status.counters.disk_wait().map(Duration::from_nanos).filter(|wait| *wait >= DISK_STALL)?;
+    Some(disk::stalled(node, wait))
 }
 
 /// Whether datagrams pass between this machine's node and the other members.
@@ -201,7 +208,9 @@ impl RemoteNode {
             .flatten()
             .flat_map(|answer| tables::check(&name, &answer.status.counters))
             .collect();
+        let stall = answer.iter().flatten().find_map(|answer| check_stall(&name, &answer.status));
         all.push(self.judge(&name, answer));
+        all.extend(stall);
         all.extend(bucket);
         all.extend(tables);
     }

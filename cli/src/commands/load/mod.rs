@@ -23,6 +23,7 @@ use crate::args;
 use crate::connect::existing;
 use crate::connect::timeout::{ConnectTimeout, Seen, answered};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::{self, Status};
@@ -141,7 +142,7 @@ impl Loading<'_> {
                 true => args.home.here(true)?,
                 false => args.home.away()?,
             };
-            let node = builder.start().await?;
+            let node = open_nodes::start(builder).await?;
             let ended = self.receive(&node).await;
             node.shutdown(SHUTDOWN).await?;
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));

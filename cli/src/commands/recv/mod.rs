@@ -40,6 +40,7 @@ use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, answered};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::output::closed::{is_output_closed, reader_gone, stdout};
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
@@ -155,7 +156,7 @@ async fn missing(args: &args::Recv) -> Result<Option<String>> {
     if !is_named_alone(args)? {
         return Ok(None);
     }
-    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     Ok(members::explain_missing(&node, &args.cluster).await)
 }
 
@@ -172,7 +173,7 @@ async fn channels_meant(args: &args::Recv) -> Option<String> {
 async fn located(mut args: args::Recv, status: Status) -> Result<args::Recv> {
     let target: Target = args.target.parse()?;
     if target.remote.is_none() && args.via.is_none() {
-        let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+        let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
         match members::locate(&node, &target.name, args.cursor.as_ref(), status).await? {
             Found::At(remote) => args.target = format!("{remote}/{}", target.name),
             Found::NoCluster(error) if args.cluster.is_given() => return Err(error),
@@ -198,7 +199,7 @@ async fn at_holder_of(saved: &ChannelPositions, mut args: args::Recv) -> Result<
     let (true, Some((partition, position))) = (is_named_alone(&args)?, saved.iter().next()) else {
         return Ok(args);
     };
-    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     let name = partition.base();
     let is_lost = match node.locate_position(format!("./{partition}"), *position).await {
         Ok(located) if located.log == Some(position.log) => {
@@ -555,7 +556,7 @@ async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
     } else {
         args.home.here_or_in(&args.cluster)?
     };
-    Ok(builder.start().await?)
+    Ok(open_nodes::start(builder).await?)
 }
 
 /// Advice for a pattern in a cluster, where only this machine's channels are matched. `missing` says what else may be there.

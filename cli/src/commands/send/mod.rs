@@ -48,6 +48,7 @@ use crate::connect::existing;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::http::MetricsPort;
+use crate::open_nodes;
 use crate::settings::{node, reload, tokens};
 use crate::stop::{Hangup, Stop};
 use crate::terminal::hints::with_outcome;
@@ -307,7 +308,9 @@ async fn apply_settings_later(
 async fn start_node(args: &args::Send, target: &Target, status: Status) -> Result<Node> {
     match (&args.via, &target.remote) {
         (Some(_), _) => node::via().await,
-        (None, _) if args.in_cluster => Ok(existing::finder(&args.home, &args.cluster)?.start().await?),
+        (None, _) if args.in_cluster => {
+            Ok(open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?)
+        }
         (None, Some(_)) => args.home.reach(target).await,
         (None, None) => {
             // Records are not held up by a grant that is meant for `serve`.

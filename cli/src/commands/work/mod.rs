@@ -25,6 +25,7 @@ use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -53,7 +54,7 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
         Some(_) => args.home.away()?,
         None => args.home.here_or_in(&args.cluster)?,
     };
-    let node = node.start().await?;
+    let node = open_nodes::start(node).await?;
     let finding = async {
         let Some(target) = target else {
             let wait = args.wait.filter(|wait| !wait.is_zero());
