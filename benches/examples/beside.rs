@@ -1,11 +1,13 @@
-//! Compares the rates of plain records with those of a release, and appends with batches. `benches/beside` builds it with that release;
-//! otherwise this build stands on both sides, which shows the noise.
+//! Compares the rates of plain records and of awaited writes with those of a release, and appends with batches. `benches/beside` builds it
+//! with that release; otherwise this build stands on both sides, which shows the noise.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 #[cfg(not(released))]
 use netchan_tokio as released;
+use tokio::task::JoinSet;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -14,6 +16,11 @@ const RECORDS: u32 = 2_000_000;
 /// The batches or appends of one round, each of 100 records.
 const BATCHES: u32 = 500;
 const ROUNDS: usize = 41;
+/// Writers that each wait for their record, and the records that each sends in a round.
+const WRITERS: u32 = 64;
+const WRITES: u32 = 1000;
+/// Each of these opens and closes up to 10,000 channels.
+const AWAITED_ROUNDS: usize = 15;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Runs `$body` with a sender into a new channel, another node, and the channel's address.
@@ -65,6 +72,34 @@ macro_rules! batches {
     };
 }
 
+/// The rate of writers that each wait until their record is durable, and take the channels in `$dir` in turn.
+macro_rules! awaited {
+    ($netchan:ident, $dir:expr, $channels:expr) => {{
+        let node = $netchan::Node::builder().data_dir($dir.path()).start().await?;
+        let mut senders = Vec::new();
+        for channel in 0..$channels {
+            senders.push(node.sender(format!("c{channel}")).open().await?);
+        }
+        let senders = Arc::new(senders);
+        let began = Instant::now();
+        let mut writers = JoinSet::new();
+        for writer in 0..WRITERS {
+            let senders = Arc::clone(&senders);
+            writers.spawn(async move {
+                for write in 0..WRITES {
+                    let sender = &senders[(write * WRITERS + writer) as usize % senders.len()];
+                    sender.send(RECORD).await?.durable().await?;
+                }
+                Ok::<(), $netchan::Error>(())
+            });
+        }
+        writers.join_all().await.into_iter().collect::<Result<(), _>>()?;
+        let rates = [rate(WRITERS * WRITES, began)];
+        node.shutdown(DEADLINE).await?;
+        Ok(rates)
+    }};
+}
+
 fn rate(records: u32, began: Instant) -> f64 {
     f64::from(records) / began.elapsed().as_secs_f64()
 }
@@ -78,12 +113,13 @@ fn quartiles(values: impl Iterator<Item = f64>) -> [f64; 3] {
 /// Measures both sides in turns, and prints the medians of their rates and of the ratios.
 async fn compare<const N: usize>(
     place: &str,
+    count: usize,
     names: [&str; N],
     ours: impl AsyncFn() -> Outcome<[f64; N]>,
     theirs: impl AsyncFn() -> Outcome<[f64; N]>,
 ) -> Outcome<()> {
     let mut rounds = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..count {
         rounds.push(if round % 2 == 0 {
             [ours().await?, theirs().await?]
         } else {
@@ -96,7 +132,7 @@ async fn compare<const N: usize>(
             [0, 1].map(|side| quartiles(rounds.iter().map(|round| round[side][index]))[1] / 1e6);
         let [low, median, high] = quartiles(rounds.iter().map(|[ours, theirs]| ours[index] / theirs[index]));
         println!(
-            "{place}, {name}: {ours:.2} and {theirs:.2} M records/s, ratio {median:.2} (quartiles {low:.2} to {high:.2})"
+            "{place}, {name}: {ours:.3} and {theirs:.3} M records/s, ratio {median:.2} (quartiles {low:.2} to {high:.2})"
         );
     }
     Ok(())
@@ -109,6 +145,7 @@ async fn main() -> Outcome<()> {
     for (place, is_remote) in places.into_iter().filter(|(place, _)| place.starts_with(&wanted)) {
         compare(
             place,
+            ROUNDS,
             ["send", "recv"],
             async || plain!(netchan_tokio, is_remote),
             async || plain!(released, is_remote),
@@ -121,7 +158,13 @@ async fn main() -> Outcome<()> {
                 sender.flush()
             })
         };
-        compare(place, ["append beside send_batch with flush"], appends, flushes).await?;
+        compare(place, ROUNDS, ["append beside send_batch with flush"], appends, flushes).await?;
+    }
+    for channels in [1, 100, 10_000].into_iter().filter(|_| "awaited".starts_with(&wanted)) {
+        let [our_dir, their_dir] = [tempfile::tempdir()?, tempfile::tempdir()?];
+        let ours = async || awaited!(netchan_tokio, our_dir, channels);
+        let theirs = async || awaited!(released, their_dir, channels);
+        compare("awaited writes", AWAITED_ROUNDS, [&format!("{channels} channels")], ours, theirs).await?;
     }
     Ok(())
 }
