@@ -3,15 +3,16 @@
 //! The library itself waits forever, since either side may start first. The program stops waiting for a host that does not answer,
 //! a `--via` command that ends or a channel that nobody creates, if it was asked for what is there now.
 
-use std::collections::BTreeMap;
+use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use netchan::{ChannelName, Error, ErrorKind, Event};
+use netchan::{Error, ErrorKind, Event};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connect::holder;
+use crate::connect::unreadable::Unreadable;
 use crate::terminal::events::reason;
 use crate::terminal::status::Status;
 use crate::terminal::units::{age, counted};
@@ -46,11 +47,8 @@ pub(crate) struct ConnectTimeout {
     is_pattern: bool,
     /// Since when there is no connection or no channel, and why.
     missing: Option<(Instant, Error)>,
-    /// The channels of a pattern that their node cannot open, with the reason. One that follows waits for them for ever.
-    unreadable: BTreeMap<ChannelName, Error>,
-    follows: bool,
-    /// The time when a record last arrived while there were any, or when one was last reported.
-    unreadable_since: Instant,
+    /// `None` for a command that follows, which waits for such channels for ever.
+    unreadable: Option<Unreadable>,
     /// When to say that there is no connection or no channel.
     report_at: Option<Instant>,
     was_reported: bool,
@@ -98,9 +96,7 @@ impl ConnectTimeout {
             is_handed_over: false,
             is_pattern: target.contains('*'),
             missing: None,
-            unreadable: BTreeMap::new(),
-            follows,
-            unreadable_since: Instant::now(),
+            unreadable: (!follows).then(Unreadable::new),
             report_at: None,
             was_reported: false,
             silent_owner: None,
@@ -134,6 +130,9 @@ impl ConnectTimeout {
 
     /// Takes note of an event that happened at `now`.
     pub(crate) fn see(&mut self, event: &Event, now: Instant) {
+        if let Some(unreadable) = &mut self.unreadable {
+            unreadable.see(event, now);
+        }
         if matches!(
             event,
             Event::Connected { .. } | Event::Opened { .. } | Event::Resumed { .. } | Event::Waiting
@@ -166,16 +165,6 @@ impl ConnectTimeout {
                 let is_brief = self.was_connected || self.is_local || self.silent_owner.is_some();
                 self.report_at.get_or_insert(if is_brief { now + NODE_STARTS } else { now });
                 self.set_missing(why.clone(), now);
-            }
-            Event::Unavailable { channel, why }
-                if !self.follows && matches!(why.kind(), ErrorKind::DiskFull | ErrorKind::Io) =>
-            {
-                self.unreadable.insert(channel.clone(), why.clone());
-                self.unreadable_since = now;
-            }
-            Event::Left { channel, .. } => {
-                self.unreadable.remove(channel);
-                self.unreadable_since = now;
             }
             Event::GoingAway { .. } => self.is_handed_over = self.uses_directory,
             Event::Waiting => {
@@ -282,16 +271,14 @@ impl ConnectTimeout {
             Seen::Event(event) => self.see(&event, Instant::now()),
             Seen::Records => {
                 self.set_connected();
-                self.unreadable_since = Instant::now();
+                self.unreadable.iter_mut().for_each(Unreadable::see_record);
             }
         }
     }
 
     /// A record has arrived. The events that tell of its connection may wait behind many more.
     pub(crate) fn see_record(&mut self, status: Status) {
-        if !self.unreadable.is_empty() {
-            self.unreadable_since = Instant::now();
-        }
+        self.unreadable.iter_mut().for_each(Unreadable::see_record);
         if self.was_reported {
             self.set_connected();
             self.report_connected(status);
@@ -359,16 +346,14 @@ impl ConnectTimeout {
     /// Ready when only channels are left that cannot be opened. A full disk gets the time of a missing channel, and another error that of
     /// a lost connection.
     async fn at_unreadable_deadline(&self) -> anyhow::Error {
-        let Some(why) = self.unreadable.values().next() else { return std::future::pending().await };
-        let limit = if why.kind() == ErrorKind::DiskFull { self.first } else { self.later };
-        let Some(deadline) =
-            limit.and_then(|limit| self.unreadable_since.checked_add(limit.max(NODE_STARTS)))
-        else {
-            return std::future::pending().await;
+        let Some(left) = self.unreadable.as_ref().and_then(Unreadable::left) else { return pending().await };
+        let limit = if left.why.kind() == ErrorKind::DiskFull { self.first } else { self.later };
+        let Some(deadline) = limit.and_then(|limit| left.since.checked_add(limit.max(NODE_STARTS))) else {
+            return pending().await;
         };
         sleep_until(deadline).await;
-        let count = counted(self.unreadable.len() as u64, "channel");
-        anyhow::anyhow!("{}: {count} cannot be read ({why}); to wait longer, use --wait", self.target)
+        let count = counted(left.count as u64, "channel");
+        anyhow::anyhow!("{}: {count} cannot be read ({}); to wait longer, use --wait", self.target, left.why)
     }
 }
 

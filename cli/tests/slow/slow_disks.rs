@@ -33,11 +33,12 @@ fn metric(dir: &TestDir, url: &str, name: &str) -> f64 {
     value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
 }
 
-/// Leaves so many channels that have to be recovered.
+/// Leaves so many channels that have to be recovered, each with a group.
 fn kill_a_node_with(dir: &TestDir, channels: usize) {
     let mut node = dir.spawn("serve");
     node.wait_for_line("serving");
-    run(dir, &format!("for n in $(seq {channels}); do echo one | netchan send c$n; done")).success();
+    let fill = "echo one | netchan send c$n; netchan work c$n --no-follow -- true";
+    run(dir, &format!("for n in $(seq {channels}); do {fill}; done")).success();
     node.kill();
 }
 

@@ -148,16 +148,18 @@ fn change_segment(
 }
 
 /// Writes the entries that a log's segments lack, and does not make them durable. A full disk may refuse to replace bytes, so the others
-/// are left alone. Nobody else may write to the log meanwhile.
+/// are left alone. A suspect log is reloaded first. Nobody else may write to the log meanwhile.
 pub(super) fn restore(
     disk: &dyn Disk,
     log: LogId,
     entries: &[Entry],
-    is_suspect: bool,
+    suspects: &Suspects,
 ) -> Result<(), StoreError> {
+    let is_suspect = suspects.contains(log);
     for (name, entries) in by_segment(log, entries) {
         change_segment(disk, name, |file| {
             if is_suspect {
+                let _turn = suspects.turn(log);
                 // Its error says nothing that the reload does not find.
                 let _ = file.sync();
                 reload(file, entries[0].pos)?;
@@ -165,6 +167,10 @@ pub(super) fn restore(
             let compared = compare(file, log, entries);
             if compared.is_complete { Ok(()) } else { write(file, compared.valid) }
         })?;
+    }
+    // A log that has become suspect meanwhile was not reloaded, and stays so.
+    if is_suspect {
+        suspects.clear(log);
     }
     Ok(())
 }
@@ -178,12 +184,13 @@ pub(super) fn write_durably(
 ) -> Result<(), StoreError> {
     for (name, entries) in by_segment(log, entries) {
         let exists = change_segment(disk, name, |file| {
+            let turn = suspects.turn(log);
             let valid = compare(file, log, entries).valid;
             if valid.len() < entries.len() {
                 tracing::error!(path = %name, "leaving records of the commit journal out: an earlier release has written others in their place");
             }
             write(file, valid)?;
-            suspects.sync(log, file)
+            turn.sync(file)
         })?;
         if !exists {
             // Otherwise a power cut could bring the segment back without its entries.

@@ -25,7 +25,7 @@
 //! | `overlay` | a disk that reads segments together with their entries, and changes nothing |
 //! | `suspects` | the logs whose segments the system may have failed to write |
 //!
-//! Locks are taken in the order `checkpointing`, a channel's slot, a log's writer, `files`, `pending`.
+//! Locks are taken in the order `checkpointing`, a channel's slot, a log's writer, its turn, `files`, `pending`.
 
 mod entries;
 mod files;
@@ -33,7 +33,6 @@ mod format;
 mod overlay;
 mod suspects;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -130,9 +129,9 @@ impl Journal {
     /// Writes what an earlier process has left to the segments, and removes it. The caller has locked the directory.
     pub(crate) fn replay(disk: &dyn Disk, found: Found) -> Result<(), StoreError> {
         let (entries, may_exist) = files::take_over(disk, found)?;
-        let suspects = Suspects::new(BTreeSet::new());
+        let suspects = Suspects::new(entries.logs().collect());
         for log in entries.logs() {
-            entries::restore(disk, log, entries.of(log), true)?;
+            entries::restore(disk, log, entries.of(log), &suspects)?;
             entries::write_durably(disk, log, entries.of(log), &suspects)?;
         }
         if may_exist { files::remove(disk) } else { Ok(()) }
@@ -163,14 +162,12 @@ impl Journal {
             let pending = locked(&self.pending);
             [pending.earlier.of(log), pending.current.of(log)].concat()
         };
-        entries::restore(&*self.disk, log, &entries, self.suspects.contains(log))?;
-        self.suspects.clear(log);
-        Ok(())
+        entries::restore(&*self.disk, log, &entries, &self.suspects)
     }
 
     /// Syncs a segment for its log. Fails also if a checkpoint was told of a failure instead.
     pub(crate) fn sync_segment(&self, log: LogId, file: &dyn DiskFile) -> io::Result<()> {
-        if self.has(log) { self.suspects.sync(log, file) } else { file.sync() }
+        if self.has(log) { self.suspects.turn(log).sync(file) } else { file.sync() }
     }
 
     /// Returns true if a round is likely to succeed, and creates the files for the first. Also returns the time until

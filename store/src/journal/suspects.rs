@@ -14,18 +14,18 @@ use crate::sync::{Condvar, Mutex, locked};
 
 pub(super) struct Suspects {
     logs: Mutex<Logs>,
-    synced: Condvar,
+    turn_ended: Condvar,
 }
 
 struct Logs {
     suspect: BTreeSet<LogId>,
-    /// Those with a sync whose result is not known yet.
-    syncing: BTreeSet<LogId>,
+    /// Those of which somebody has the [`Turn`].
+    taken: BTreeSet<LogId>,
 }
 
 impl Suspects {
     pub(super) fn new(suspect: BTreeSet<LogId>) -> Suspects {
-        Suspects { logs: Mutex::new(Logs { suspect, syncing: BTreeSet::new() }), synced: Condvar::new() }
+        Suspects { logs: Mutex::new(Logs { suspect, taken: BTreeSet::new() }), turn_ended: Condvar::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -41,27 +41,38 @@ impl Suspects {
         locked(&self.logs).suspect.remove(&log);
     }
 
-    /// Syncs a segment. That fails for a suspect log, because it would prove nothing, and a failure makes the log suspect.
-    pub(super) fn sync(&self, log: LogId, file: &dyn DiskFile) -> io::Result<()> {
+    /// Waits until nobody else works on the log's segments. Open the file first: that may close other files, and sync them.
+    pub(super) fn turn(&self, log: LogId) -> Turn<'_> {
         let mut logs = locked(&self.logs);
-        // The other sync may just have taken the error that this one would need to see.
-        while logs.syncing.contains(&log) {
-            logs = self.synced.wait(logs).unwrap_or_else(PoisonError::into_inner);
+        while !logs.taken.insert(log) {
+            logs = self.turn_ended.wait(logs).unwrap_or_else(PoisonError::into_inner);
         }
-        if logs.suspect.contains(&log) {
+        Turn { suspects: self, log }
+    }
+}
+
+/// The right to sync or reload a log's segments. Without turns, one sync could take the error that another needs to see, and a write of a
+/// checkpoint could keep a page from being reloaded.
+pub(super) struct Turn<'a> {
+    suspects: &'a Suspects,
+    log: LogId,
+}
+
+impl Turn<'_> {
+    /// Syncs a segment. That fails for a suspect log, because it would prove nothing, and a failure makes the log suspect.
+    pub(super) fn sync(&self, file: &dyn DiskFile) -> io::Result<()> {
+        if self.suspects.contains(self.log) {
             return Err(io::Error::other("an earlier sync of this file has failed"));
         }
-        logs.syncing.insert(log);
-        drop(logs);
+        file.sync().inspect_err(|_| {
+            locked(&self.suspects.logs).suspect.insert(self.log);
+        })
+    }
+}
 
-        let synced = file.sync();
-
-        let mut logs = locked(&self.logs);
-        logs.syncing.remove(&log);
-        if synced.is_err() {
-            logs.suspect.insert(log);
-        }
-        self.synced.notify_all();
-        synced
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        locked(&self.suspects.logs).taken.remove(&self.log);
+        self.suspects.turn_ended.notify_all();
     }
 }

@@ -1,6 +1,6 @@
 //! The newest segment's file: opens it, reserves space in it, and replaces it by the next one when it is full.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use netchan_proto::{Durability, Offset, Timestamp};
@@ -14,7 +14,7 @@ use super::writer::{WriteFailure, Writer, fatal, retryable};
 use crate::disk::{DiskFile, Open};
 use crate::error::{is_short_of_files, is_shortage};
 use crate::sync::locked;
-use crate::{WhenFull, reserve};
+use crate::{StoreError, WhenFull, reserve};
 
 /// The largest step of preallocation. Larger ones take long on fragmented volumes.
 const MAX_STEP: u64 = 8 << 20;
@@ -35,10 +35,19 @@ impl LogCore {
         self.env.journal.sync_segment(self.id, file).map_err(fatal("syncing"))
     }
 
-    /// Runs `work` while nothing is written to the log.
-    pub(crate) fn between_commits<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _writer = locked(&self.writer);
-        work()
+    /// Has the journal restore its entries of this log, while nothing is written to it.
+    pub(crate) fn restore_entries(&self) -> Result<(), StoreError> {
+        let mut writer = locked(&self.writer);
+        self.env.journal.restore(self.id)?;
+        // A reader may have come while the file lacked them. The log would report them as damaged until it is opened again.
+        let segments = locked(&self.state).segments.clone();
+        if !writer.is_stopped && segments.iter().any(|segment| segment.index().has_damage()) {
+            writer.poison(
+                self,
+                &fatal("restoring")(io::Error::other("records were read while it lacked them")),
+            );
+        }
+        Ok(())
     }
 }
 
@@ -50,7 +59,7 @@ impl Writer {
         }
         let file = log.env.disk.open(&self.segment.path, Open::Write).map_err(|error| {
             // This process has had the file open, so a refusal is likely to pass, as while a backup holds it.
-            let is_refused = error.kind() == std::io::ErrorKind::PermissionDenied;
+            let is_refused = error.kind() == io::ErrorKind::PermissionDenied;
             let failure = retryable("opening")(error);
             WriteFailure { may_retry: failure.may_retry || is_refused, ..failure }
         })?;

@@ -83,6 +83,10 @@ impl Index {
         }
     }
 
+    pub(super) fn has_damage(&self) -> bool {
+        !self.damage.is_empty()
+    }
+
     pub(super) fn damage_at(&self, offset: Offset) -> Option<Damage> {
         self.damage.iter().copied().find(|damage| damage.from <= offset && offset < damage.to)
     }

@@ -44,7 +44,7 @@ impl Store {
             // The slot keeps the log from being opened meanwhile.
             let slot = by_id.get(&id).map(|channel| locked(&channel.slot));
             match slot.as_ref().and_then(|slot| slot.log.as_ref()) {
-                Some(log) => log.0.between_commits(|| journal.restore(id)),
+                Some(log) => log.0.restore_entries(),
                 None => journal.restore(id),
             }
         })

@@ -1,36 +1,52 @@
-//! Lists the channels for the page of metrics, which must not wait while they are recovered after a crash.
+//! Lists channels and groups for the page of metrics, which must not wait while their logs are recovered after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan::{Error, LogInfo, Node};
+use netchan::{Error, GroupInfo, LogInfo, Node};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// The time that a page waits for the whole list. Prometheus gives up after 10 s.
+/// The time that a page waits for each list. Prometheus gives up after 10 s.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// It lets one whole list run at a time, since each keeps a thread.
+/// It lets one list of each kind run at a time, since each keeps a thread.
 #[derive(Clone, Debug)]
-pub(super) struct Lister(Arc<Semaphore>);
+pub(super) struct Lister {
+    channels: Arc<Semaphore>,
+    groups: Arc<Semaphore>,
+}
 
 impl Lister {
     pub(super) fn new() -> Lister {
-        Lister(Arc::new(Semaphore::new(1)))
+        Lister { channels: Arc::new(Semaphore::new(1)), groups: Arc::new(Semaphore::new(1)) }
     }
 
-    /// All channels, or those that are ready if that takes long. The whole list then goes on, so that a later page has all.
+    /// All channels, or those that are ready if that takes long.
     pub(super) async fn channels(&self, node: &Node) -> Result<Vec<LogInfo>, Error> {
-        if let Ok(turn) = Arc::clone(&self.0).try_acquire_owned() {
-            let asked = node.clone();
-            let whole = tokio::spawn(async move {
-                let _turn = turn;
-                asked.channels("").await
-            });
-            if let Ok(Ok(listed)) = timeout(PATIENCE, whole).await {
-                return listed;
-            }
+        let asked = node.clone();
+        match if_quick(&self.channels, async move { asked.channels("").await }).await {
+            Some(listed) => listed,
+            None => node.ready_channels().await,
         }
-        node.ready_channels().await
     }
+
+    /// All groups, or none if that takes long.
+    pub(super) async fn groups(&self, node: &Node) -> Result<Vec<GroupInfo>, Error> {
+        let asked = node.clone();
+        if_quick(&self.groups, async move { asked.own_groups().await }).await.unwrap_or(Ok(Vec::new()))
+    }
+}
+
+/// Waits for `list` for a while. It goes on afterwards, so that a later page finds the logs recovered.
+async fn if_quick<T: Send + 'static>(
+    turns: &Arc<Semaphore>,
+    list: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let turn = Arc::clone(turns).try_acquire_owned().ok()?;
+    let running = tokio::spawn(async move {
+        let _turn = turn;
+        list.await
+    });
+    timeout(PATIENCE, running).await.ok()?.ok()
 }

@@ -60,8 +60,9 @@ impl Snapshot {
     pub(super) async fn take(node: &Node, lister: &Lister) -> Result<Snapshot, Error> {
         let status = node.own_status().await?;
         let (infos, readers, mut groups, mut cursors) = if node.is_holder() && node.disk_stall().is_none() {
-            let (groups, cursors) = (node.own_groups().await?, node.own_cursors().await?);
-            (lister.channels(node).await?, node.readers("").await?, groups, cursors)
+            // Channels come first: their list recovers many logs at a time, and that of groups one after the other.
+            let infos = lister.channels(node).await?;
+            (infos, node.readers("").await?, lister.groups(node).await?, node.own_cursors().await?)
         } else {
             Default::default()
         };

@@ -1,5 +1,8 @@
 //! The system fails to write the segments while only the journal has their records, and tells whoever syncs them next.
 
+use netchan_store::LogError;
+use netchan_store::disk::Open;
+
 use super::*;
 
 /// A store whose segments the system has just failed to write, and the records of each channel.
@@ -84,4 +87,50 @@ fn a_log_acknowledges_nothing_after_a_failure_that_only_a_checkpoint_was_told() 
     assert_eq!(counter(&busy.store, Counter::JOURNAL_CHECKPOINTS), 1);
     busy.disk.lose_all();
     assert_eq!(records(&busy.disk, "c0"), ["one", "refused", "last"]);
+}
+
+// NC-JRN-017
+#[test]
+fn records_that_a_reader_has_missed_are_read_once_they_are_restored() {
+    let busy = Busy::new();
+    busy.write(10, "one");
+    // The logs drop their newest records from memory.
+    busy.wait(11);
+    busy.wait(11);
+    busy.disk.lose_writeback();
+    busy.wait(11);
+    let log = &busy.logs[0];
+    busy.disk.open(&segment(log, 0), Open::Read).unwrap().drop_cached(0..u64::MAX);
+    assert!(matches!(log.read(Offset(0), 1000), Err(LogError::Damaged { .. })));
+    busy.wait(11);
+    assert_eq!(texts(&busy.store.open_existing(log.name()).unwrap().unwrap()), ["one"]);
+}
+
+// NC-JRN-017
+#[test]
+fn a_log_that_is_opened_while_its_checkpoint_fails_stays_suspect() {
+    let (disk, clock) = (SimDisk::new(1), HandClock::default());
+    let hooked = Arc::new(HookedDisk::new(disk.clone()));
+    let options = StoreOptions { idle_after: std::time::Duration::from_secs(1), ..options(&clock) };
+    let store = Store::open(Arc::clone(&hooked) as _, options).unwrap();
+    let names: Vec<_> = (0..10).map(|index| name(&format!("c{index}"))).collect();
+    names
+        .iter()
+        .for_each(|name| _ = append(&store.create_or_open(name, &LogOptions::default()).unwrap(), "one"));
+    let wait = |seconds: i64| {
+        clock.set(clock.now().0 + seconds * SECOND);
+        store.run_commits(clock.now());
+    };
+    [0, 2, 2, 2, 2].into_iter().for_each(wait);
+    assert_eq!(counter(&store, Counter::LOGS_OPEN), 0);
+    disk.lose_writeback();
+
+    // The opening has found its log not suspect when the whole checkpoint runs, and fails.
+    let (checkpointing, later) = (store.clone(), clock.now().plus_nanos(31 * SECOND));
+    hooked.on_open_for_writing(move || _ = checkpointing.run_commits(later));
+    clock.set(later.0);
+    store.open_existing(&names[0]).unwrap();
+    assert_eq!(counter(&store, Counter::JOURNAL_CHECKPOINTS), 0);
+    wait(11);
+    assert_only_in_segments(&disk, &["one".to_owned()]);
 }

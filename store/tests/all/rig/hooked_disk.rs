@@ -16,6 +16,7 @@ pub(crate) struct HookedDisk {
     hook: Mutex<Option<(String, Hook)>>,
     bad_byte: Option<(&'static str, u64)>,
     is_shared: bool,
+    on_open_for_writing: Mutex<Option<Hook>>,
     before_each_sync: Option<EachSync>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
@@ -29,6 +30,7 @@ impl HookedDisk {
             hook: Mutex::default(),
             bad_byte: None,
             is_shared: false,
+            on_open_for_writing: Mutex::default(),
             before_each_sync: None,
             on_sync: Arc::default(),
             on_write: Arc::default(),
@@ -54,6 +56,11 @@ impl HookedDisk {
     /// Lets it happen once, before the next file is opened whose path ends like that. An error of it is the opening's.
     pub(crate) fn on_open(&self, suffix: &str, hook: impl FnOnce() -> Result<()> + Send + 'static) {
         *self.hook.lock().unwrap() = Some((suffix.to_owned(), Box::new(hook)));
+    }
+
+    /// Lets it happen once, before an existing file is next opened for writing.
+    pub(crate) fn on_open_for_writing(&self, hook: impl FnOnce() + Send + 'static) {
+        *self.on_open_for_writing.lock().unwrap() = Some(well(hook));
     }
 
     /// Lets it happen once, before a file is synced next.
@@ -107,6 +114,8 @@ impl Disk for HookedDisk {
         let is_it = |(suffix, _): &mut (String, Hook)| how == Open::Read && path.ends_with(&**suffix);
         let hook = self.hook.lock().unwrap().take_if(is_it);
         hook.map_or(Ok(()), |(_, hook)| hook())?;
+        let hook = self.on_open_for_writing.lock().unwrap().take_if(|_| how == Open::Write);
+        hook.map_or(Ok(()), |hook| hook())?;
         let file = self.disk.open(path, how)?;
         let (on_sync, on_write) = (Arc::clone(&self.on_sync), Arc::clone(&self.on_write));
         let bad_byte = self.bad_byte.filter(|(bad, _)| *bad == path).map(|(_, byte)| byte);
