@@ -402,7 +402,7 @@ impl From<StoreError> for Error {
     fn from(error: StoreError) -> Error {
         let kind = match &error {
             StoreError::Locked { .. } => ErrorKind::Locked,
-            StoreError::Damaged { .. } | StoreError::ForeignJournal => ErrorKind::Damaged,
+            StoreError::Damaged { .. } => ErrorKind::Damaged,
             StoreError::LaterFormat { .. } => ErrorKind::Unsupported,
             StoreError::Closed => ErrorKind::Closed,
             StoreError::NoChannel { .. } => ErrorKind::NoChannel,
@@ -411,7 +411,7 @@ impl From<StoreError> for Error {
             StoreError::Bucket { .. } => ErrorKind::Bucket,
             StoreError::NeedsBucket { .. } => ErrorKind::NeedsBucket,
             StoreError::Name(_) => ErrorKind::Target,
-            StoreError::Limits { .. } => ErrorKind::Config,
+            StoreError::Limits { .. } | StoreError::ForeignJournal => ErrorKind::Config,
             StoreError::Keys { .. } => ErrorKind::Denied,
             StoreError::Io { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => ErrorKind::NoAccess,

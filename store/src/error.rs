@@ -62,8 +62,8 @@ pub enum StoreError {
     /// The data directory has a commit journal that belongs to other segments. Nothing was changed, and trying again does not help.
     #[error(
         "the commit journal does not belong to the other files, as when a backup was unpacked over the directory of a node that had \
-         crashed; nothing was changed. Restore the backup into an empty directory. If the backup itself has this journal, remove \
-         journal.0 and journal.1"
+         crashed; nothing was changed. Restore the backup into an empty directory. Only if the backup itself has this journal, as \
+         one left over from an earlier backup, remove journal.0 and journal.1"
     )]
     ForeignJournal,
     /// The store is closed, or the channel was deleted. Nothing was changed.

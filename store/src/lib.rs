@@ -73,6 +73,8 @@ pub use cluster_file::ClusterFile;
 pub use cursors::{CursorError, Cursors, GroupState, StoredGroup};
 pub use deprecated::*;
 pub use error::{AppendError, KeyCheck, LogError, StoreError};
+#[doc(hidden)]
+pub use journal::is_foreign as has_foreign_journal;
 pub use log::{
     Appended, Batches, Buffer, BufferPool, ChangeCount, ChannelSettings, Claim, Lag, Log, Part, Resolved,
     RolledBack, TailRead, Watermark, check_limits,

@@ -55,7 +55,7 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     printed?;
     repaired.map_err(|error| match error {
         StoreError::Locked { .. } => in_use(&dir),
-        StoreError::Renewing => error.into(),
+        StoreError::Renewing | StoreError::ForeignJournal => error.into(),
         StoreError::NoChannel { name } => {
             anyhow!("there is no channel {name} in {}; netchan verify lists the existing ones", dir.display())
         }

@@ -148,6 +148,21 @@ fn every_command_that_opens_the_directory_leaves_no_journal_also_if_it_fails() {
     }
 }
 
+// NC-JRN-022
+#[test]
+fn every_command_names_a_journal_of_another_time_and_the_way_out() {
+    let (dir, _) = killed_under_load();
+    shell(&dir, "cp -a data stopped; $NC ls --data-dir stopped; cp stopped/node data").success();
+    for command in ["ls", "serve", "verify", "repair", "repair --dry-run", "doctor"] {
+        let refused = dir.run(command).code(1);
+        let said = refused.lines().join(" ") + &refused.stderr;
+        assert!(
+            said.contains("into an empty directory") && !said.contains("netchan repair"),
+            "{command}: {said}"
+        );
+    }
+}
+
 // NC-DSK-164
 #[test]
 fn commands_of_root_leave_all_files_to_the_owner_of_the_directory() {
@@ -157,7 +172,7 @@ fn commands_of_root_leave_all_files_to_the_owner_of_the_directory() {
     let (dir, _) = killed_under_load();
     let script = "set -e; rm data/LOCK; chown -R 65534:65534 data
         $NC ls >listed; echo one | $NC send new --listen 127.0.0.1:0 --keys indexed --key k; $NC set c/1 --keep-age 1d >said
-        $NC recv new --from earliest --no-follow --cursor reader; $NC repair >said
+        $NC recv new --from earliest --no-follow --cursor reader; $NC repair >said; $NC send file listed --resume
         find data ! -user 65534 -o ! -group 65534";
     assert_eq!(shell(&dir, script).success().lines(), ["one"]);
 }

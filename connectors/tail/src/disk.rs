@@ -135,7 +135,20 @@ pub(crate) trait File: Debug + Send + Sync {
 pub(crate) struct RealDisk;
 
 fn create_dir(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)
+    let missing: Vec<&Path> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    missing.into_iter().rev().for_each(inherit_owner);
+    Ok(())
+}
+
+/// Gives what root has created the owner of its directory, who could otherwise keep no journal there afterwards.
+fn inherit_owner(path: &Path) {
+    let parent = path.parent().and_then(|parent| parent.metadata().ok());
+    let is_of_root = path.symlink_metadata().is_ok_and(|new| new.uid() == 0);
+    if let Some(parent) = parent.filter(|parent| is_of_root && parent.uid() != 0) {
+        // Without the right to do so, the files stay those of root.
+        let _ = std::os::unix::fs::lchown(path, Some(parent.uid()), Some(parent.gid()));
+    }
 }
 
 impl Disk for RealDisk {
@@ -170,6 +183,7 @@ impl Disk for RealDisk {
         create_dir(dir)?;
         let new = path.with_extension(format!("{UNFINISHED}{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        inherit_owner(&new);
         file.write_all(bytes)?;
         if is_synced {
             file.sync_all()?;

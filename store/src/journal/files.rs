@@ -190,8 +190,12 @@ fn read_with(
     Ok(found)
 }
 
-/// The files exist only while `node` is marked. So one without the mark is from another time, and the segments are likely to be too.
-fn is_foreign(disk: &dyn Disk) -> Result<bool, StoreError> {
+/// Returns true if the directory has a journal that is refused. The files exist only while `node` is marked. So one without the mark is from
+/// another time, and the segments are likely to be too.
+///
+/// # Errors
+/// `node` cannot be read.
+pub fn is_foreign(disk: &dyn Disk) -> Result<bool, StoreError> {
     // In this order: a store that runs beside a reader removes the files before the mark.
     Ok(meta::node_mark(disk)? == Some(false) && PATHS.iter().any(|path| disk.size(path).is_ok()))
 }

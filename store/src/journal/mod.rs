@@ -43,6 +43,7 @@ use netchan_proto::{LogId, Timestamp};
 use self::entries::Entries;
 pub(crate) use self::entries::Entry;
 use self::files::JournalFile;
+pub use self::files::is_foreign;
 pub(crate) use self::files::{Damage, Found, read, salvage};
 pub(crate) use self::overlay::Overlay;
 use self::suspects::Suspects;

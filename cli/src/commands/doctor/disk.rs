@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use netchan::StoreOptions;
 use netchan_proto::limits::DISK_STALL;
+use netchan_store::disk::RealDisk;
+use netchan_store::has_foreign_journal;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -69,6 +71,10 @@ fn try_out(dir: &Path, user: &str, options: &StoreOptions) -> Vec<Finding> {
             format!("{} does not exist yet; it is created when it is needed", dir.display()),
         ),
     });
+    if RealDisk::existing(dir).is_ok_and(|disk| has_foreign_journal(&disk).unwrap_or(false)) {
+        let what = format!("the commit journal in {} does not belong to the other files", dir.display());
+        all.push(Finding::problem("data", what, "restore the backup into an empty directory"));
+    }
     all.push(volume(&there, options));
     if let Ok(file) = file {
         all.push(syncs(file));
