@@ -3,15 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use crate::program::{Process, TestDir, assert_same, wait_until, write_real_lines};
-
-/// Starts `serve` on a free port, and returns its address.
-fn serve(dir: &TestDir, words: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {words}"));
-    let line = node.wait_for_line("serving");
-    let addr = line.rsplit(' ').next().unwrap().to_owned();
-    (node, addr)
-}
+use crate::program::{TestDir, assert_same, wait_until, write_real_lines};
 
 #[test]
 fn a_receiver_may_start_before_the_channel_the_node_and_the_directory_exist() {
@@ -35,7 +27,7 @@ fn serve_delivers_records_after_their_sender_has_ended() {
     let dir = TestDir::new();
     let content = write_real_lines(&dir.path("input"), 20_000);
     dir.run("send x input --seal --listen none").success();
-    let (node, addr) = serve(&dir, "");
+    let (node, addr) = dir.serve("");
     assert_same(&dir.run(&format!("recv {addr}/x --from earliest")).success().stdout, &content, "from serve");
     assert_same(&dir.run("recv x --from earliest").success().stdout, &content, "through serve's socket");
     node.signal("INT");
@@ -46,7 +38,7 @@ fn serve_delivers_records_after_their_sender_has_ended() {
 fn ten_receivers_at_once_each_get_all_records() {
     let dir = TestDir::new();
     let content = write_real_lines(&dir.path("input"), 100_000);
-    let (_node, addr) = serve(&dir, "");
+    let (_node, addr) = dir.serve("");
     let receivers: Vec<_> = (0..10).map(|_| dir.spawn(&format!("recv {addr}/x --from earliest"))).collect();
     dir.run("send x input --seal").success();
     for receiver in receivers {
@@ -94,7 +86,7 @@ fn channels_are_listed_described_and_deleted() {
     for name in ["b", "a/1", "a/2"] {
         dir.run_with_stdin(&format!("send {name}"), b"one\ntwo\n").success();
     }
-    let (_node, addr) = serve(&dir, "");
+    let (_node, addr) = dir.serve("");
     for ls in ["ls".to_owned(), format!("ls {addr}")] {
         let lines = dir.run(&ls).success().lines();
         let names: Vec<_> = lines.iter().map(|line| line.split(' ').next().unwrap()).collect();
@@ -121,7 +113,7 @@ fn a_token_is_checked_and_is_required_beyond_loopback() {
     std::fs::write(dir.path("token"), "secret\n").unwrap();
     let done = dir.run("serve --listen 0.0.0.0:0").code(1);
     assert!(done.stderr.contains("token"), "{}", done.stderr);
-    let (_node, addr) = serve(&dir, "--token-file token");
+    let (_node, addr) = dir.serve("--token-file token");
     let done = dir.run(&format!("recv {addr}/x --from earliest")).code(1);
     assert!(done.stderr.contains("token"), "{}", done.stderr);
     dir.run(&format!("recv {addr}/x --from earliest --token wrong")).code(1);
@@ -143,7 +135,7 @@ fn send_and_recv_work_through_a_command() {
     let content = write_real_lines(&dir.path("input"), 10_000);
     for round in 0..2 {
         // First without a node, then through one that has the directory open.
-        let _node = (round == 1).then(|| serve(&away, ""));
+        let _node = (round == 1).then(|| away.serve(""));
         let mut send = dir.netchan(&format!("send x{round} input --seal --via"));
         send.arg(&via);
         dir.spawn_command(send).wait().success();
@@ -220,7 +212,7 @@ fn a_changed_file_is_not_resumed() {
         b"one\ntwo\nthree\n",
         "the log",
     );
-    let (_node, addr) = serve(&dir, "");
+    let (_node, addr) = dir.serve("");
     dir.run(&format!("send {addr}/y input --resume")).success();
     dir.run(&format!("send {addr}/y input --resume")).success();
     assert_same(
@@ -234,7 +226,7 @@ fn a_changed_file_is_not_resumed() {
 fn a_stopped_receiver_does_not_delay_others() {
     let dir = TestDir::new();
     let content = write_real_lines(&dir.path("input"), 100_000);
-    let (_node, addr) = serve(&dir, "");
+    let (_node, addr) = dir.serve("");
     let stopped = dir.spawn(&format!("recv {addr}/x --from earliest"));
     let other = dir.spawn(&format!("recv {addr}/x --from earliest"));
     dir.run_with_stdin("send x", b"first\n").success();

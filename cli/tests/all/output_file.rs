@@ -9,10 +9,6 @@ const ONCE: &str = "--from earliest --no-follow";
 /// `--output FILE` and `--output DIR/`, with the file of the channel `x`.
 const OUTPUTS: [(&str, &str); 2] = [("out", "out"), ("logs/", "logs/x.log")];
 
-fn send(dir: &TestDir, lines: &str) {
-    dir.run_with_stdin("send x --listen none", lines.as_bytes()).success();
-}
-
 fn text(dir: &TestDir, name: &str) -> String {
     fs::read_to_string(dir.path(name)).unwrap_or_default()
 }
@@ -22,11 +18,11 @@ fn a_record_does_not_continue_the_unfinished_line_of_an_earlier_run() {
     for (output, file) in OUTPUTS {
         let dir = TestDir::new();
         let run = || dir.run(&format!("recv x {ONCE} --cursor c --output {output}")).success();
-        send(&dir, "one\ntwo");
+        dir.send("x", "one\ntwo");
         run();
         run();
         assert_eq!(text(&dir, file), "one\ntwo", "nothing is added before there is another record");
-        send(&dir, "three\n");
+        dir.send("x", "three\n");
         run();
         assert_eq!(text(&dir, file), "one\ntwo\nthree\n");
     }
@@ -39,10 +35,10 @@ fn a_kill_after_the_first_write_to_a_new_file_neither_repeats_nor_cuts_off_a_rec
         let words = format!("recv x --from earliest --position at --output {output}");
         // The next position cannot be saved, as if the command was killed before.
         let obstacle = dir.path("at.next");
-        send(&dir, "a long first line\n");
+        dir.send("x", "a long first line\n");
         dir.run(&format!("{words} --no-follow")).success();
         fs::remove_file(dir.path(file)).unwrap();
-        send(&dir, "two\n");
+        dir.send("x", "two\n");
         fs::create_dir(&obstacle).unwrap();
         dir.run(&format!("{words} --no-follow")).code(1);
         fs::remove_dir(&obstacle).unwrap();
@@ -52,7 +48,7 @@ fn a_kill_after_the_first_write_to_a_new_file_neither_repeats_nor_cuts_off_a_rec
         wait_until("its position", || text(&dir, "at").contains(r#""offset":2"#).then_some(()));
         fs::remove_file(dir.path(file)).unwrap();
         fs::create_dir(&obstacle).unwrap();
-        send(&dir, "3\n");
+        dir.send("x", "3\n");
         running.wait().code(1);
         fs::remove_dir(&obstacle).unwrap();
         dir.run(&format!("{words} --no-follow")).success();
@@ -66,13 +62,13 @@ fn a_file_that_was_emptied_while_it_was_written_is_continued_after_a_kill() {
         let dir = TestDir::new();
         let words = format!("recv x --from earliest --position at --output {output}");
         let obstacle = dir.path("at.next");
-        send(&dir, "a long first line\n");
+        dir.send("x", "a long first line\n");
         let running = dir.spawn(&words);
         wait_until("the position", || text(&dir, "at").contains(r#""offset":1"#).then_some(()));
         fs::write(dir.path(file), "").unwrap();
         // The next position cannot be saved, as if the command was killed before.
         fs::create_dir(&obstacle).unwrap();
-        send(&dir, "two\n");
+        dir.send("x", "two\n");
         running.wait().code(1);
         fs::remove_dir(&obstacle).unwrap();
         dir.run(&format!("{words} --no-follow")).success();
@@ -83,7 +79,7 @@ fn a_file_that_was_emptied_while_it_was_written_is_continued_after_a_kill() {
 #[test]
 fn a_second_run_with_the_same_position_file_is_refused() {
     let dir = TestDir::new();
-    send(&dir, "one\n");
+    dir.send("x", "one\n");
     let words = "recv x --from earliest --position at --output out";
     let first = dir.spawn(words);
     wait_until("the first line", || (text(&dir, "out") == "one\n").then_some(()));
@@ -100,7 +96,7 @@ fn what_others_wrote_after_a_run_that_ended_is_kept() {
         let dir = TestDir::new();
         let words = format!("recv x {ONCE} --position at --output {output}");
         for line in ["one", "two", "three"] {
-            send(&dir, &format!("{line}\n"));
+            dir.send("x", &format!("{line}\n"));
             dir.run(&words).success();
             dir.run(&words).success();
             fs::write(dir.path(file), text(&dir, file) + "by hand").unwrap();

@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -78,6 +79,36 @@ impl TestDir {
         let mut command = self.netchan(args);
         command.stdin(File::open(self.path("stdin")).unwrap());
         self.spawn_command(command).wait()
+    }
+
+    /// Runs `netchan send ARGS` on this input, and asserts that it succeeds.
+    #[track_caller]
+    pub(crate) fn send(&self, args: &str, input: &(impl AsRef<[u8]> + ?Sized)) {
+        self.run_with_stdin(&format!("send {args}"), input.as_ref()).success();
+    }
+
+    /// The same for lines without their newlines.
+    #[track_caller]
+    pub(crate) fn send_lines(&self, args: &str, lines: &[impl AsRef<str>]) {
+        let input: String = lines.iter().flat_map(|line| [line.as_ref(), "\n"]).collect();
+        self.send(args, &input);
+    }
+
+    /// Runs `netchan recv ARGS` on all records that the channel has now, and asserts that it succeeds.
+    #[track_caller]
+    pub(crate) fn received(&self, args: &str) -> Output {
+        self.run(&format!("recv {args} --from earliest --no-follow")).success()
+    }
+
+    /// Starts `netchan serve OPTIONS`, and waits until it serves. Returns it with the address of [`Process::wait_until_serving`].
+    ///
+    /// It listens on a free port of loopback, unless the options have `--listen`.
+    pub(crate) fn serve(&self, options: &str) -> (Process, String) {
+        let has_listen = options.split_whitespace().any(|word| word == "--listen");
+        let listen = if has_listen { "" } else { "--listen 127.0.0.1:0" };
+        let mut node = self.spawn(&format!("serve {listen} {options}"));
+        let address = node.wait_until_serving();
+        (node, address)
     }
 
     /// Starts `netchan ARGS`.
@@ -175,6 +206,13 @@ impl Process {
         })
     }
 
+    /// Waits until a node says that it serves. Returns its address, which is empty if it does not listen.
+    pub(crate) fn wait_until_serving(&mut self) -> String {
+        let line = self.wait_for_line("serving");
+        let address = line.split(' ').find(|word| word.parse::<SocketAddr>().is_ok());
+        address.unwrap_or_default().to_owned()
+    }
+
     /// Waits until it has written at least `bytes` to stdout, and returns them all.
     pub(crate) fn wait_for_stdout(&self, bytes: usize) -> Vec<u8> {
         wait_until(&format!("{} to write {bytes} bytes", self.line), || {
@@ -210,6 +248,11 @@ impl Output {
     #[track_caller]
     pub(crate) fn success(self) -> Output {
         self.code(0)
+    }
+
+    /// Stdout, which must be UTF-8.
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8(self.stdout.clone()).unwrap()
     }
 
     /// The lines of stdout.

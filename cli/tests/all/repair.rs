@@ -150,8 +150,7 @@ fn a_repair_that_cannot_start_is_an_error_with_a_hint() {
         let done = dir.run(line).code(1);
         assert!(done.stderr.contains(words) && done.stdout.is_empty(), "{line}: {}", done.stderr);
     }
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let held = dir.run("repair app --dry-run").code(1);
     assert!(held.stderr.contains("stop it first: nothing was changed"), "{}", held.stderr);
 }
@@ -173,7 +172,6 @@ fn info_shows_the_digest_of_a_sealed_channel_with_and_without_its_node() {
         );
     };
     look("without");
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     look("with");
 }

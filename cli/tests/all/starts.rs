@@ -11,14 +11,10 @@ fn letters() -> TestDir {
     dir
 }
 
-fn received(dir: &TestDir, words: &str) -> String {
-    String::from_utf8(dir.run(&format!("recv {words}")).success().stdout).unwrap()
-}
-
 #[test]
 fn last_counts_the_records_after_another_start() {
     let dir = letters();
-    let times = received(&dir, "x --from earliest --no-follow --format %t");
+    let times = dir.run("recv x --from earliest --no-follow --format %t").success().text();
     let times: Vec<_> = times.lines().collect();
     for (words, expected) in [
         ("--from earliest --last 2", "de"),
@@ -33,7 +29,7 @@ fn last_counts_the_records_after_another_start() {
         ("--from 3 --last 2 --filter payload<='c'", ""),
     ] {
         for target in ["x", "x*"] {
-            let found = received(&dir, &format!("{target} --no-follow {words}"));
+            let found = dir.run(&format!("recv {target} --no-follow {words}")).success().text();
             assert_eq!(found.replace('\n', ""), expected, "{target} {words}");
         }
     }
@@ -54,9 +50,9 @@ fn until_a_time_that_is_over_starts_with_the_first_record() {
     for words in
         ["--until now", "--until now --no-follow", "--until now --last 9", "--until now --position at"]
     {
-        assert_eq!(received(&dir, &format!("x {words}")), "a\nb\nc\nd\ne\n", "{words}");
+        assert_eq!(dir.run(&format!("recv x {words}")).success().text(), "a\nb\nc\nd\ne\n", "{words}");
     }
-    assert_eq!(received(&dir, "x --until now --from latest"), "");
+    assert_eq!(dir.run("recv x --until now --from latest").success().text(), "");
 }
 
 #[test]
@@ -83,8 +79,7 @@ fn a_place_in_a_channel_that_was_created_again_is_refused_with_one_advice() {
     }
     dir.run("rm x --yes").success();
     dir.run_with_stdin("send x --listen none", b"new\n").success();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let done = dir.run("recv x --no-follow --position at").code(1);
     assert_eq!(done.stderr.matches("the channel was created again").count(), 1, "{}", done.stderr);
     assert_eq!(done.stderr.matches("delete at").count(), 1, "{}", done.stderr);

@@ -41,13 +41,6 @@ fn run_alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn node(dir: &TestDir, words: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {words}"));
-    let line = node.wait_for_line("serving");
-    let address = line.split(' ').find(|word| word.starts_with("127.0.0.1:")).unwrap().to_owned();
-    (node, address)
-}
-
 /// Peak memory of a process in KiB, without the pages of its code, which in a debug build are the larger part.
 fn peak_memory(node: &Process) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
@@ -125,7 +118,7 @@ fn answer(address: &str, bytes: &[u8]) -> Vec<u8> {
 fn other_protocols_get_an_error_and_receivers_are_still_served() {
     let dir = TestDir::new();
     dir.run_with_stdin("send lines", b"one\ntwo\n").success();
-    let (_node, address) = node(&dir, "");
+    let (_node, address) = dir.serve("");
     let huge = [&PREFACE[..], &[0xff; 16]].concat();
     let cases: [(&[u8], &str); 3] = [
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP"),
@@ -146,7 +139,7 @@ fn a_wrong_token_gets_an_error_and_no_names() {
     let dir = TestDir::new();
     dir.run_with_stdin("send a_secret_name", b"x\n").success();
     std::fs::write(dir.path("token"), "right").unwrap();
-    let (_node, address) = node(&dir, "--token-file token");
+    let (_node, address) = dir.serve("--token-file token");
     let mut client = Client::connect(&address, Some("wrong"));
     let error = client.next().unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::AUTH_FAILED));
@@ -158,7 +151,7 @@ fn a_wrong_token_gets_an_error_and_no_names() {
 fn silent_connections_do_not_block_new_clients() {
     let dir = TestDir::new();
     dir.run_with_stdin("send lines", b"one\n").success();
-    let (node, address) = node(&dir, "");
+    let (node, address) = dir.serve("");
     let mut silent: Vec<Client> = (0..MAX_HANDSHAKES + 20).map(|_| Client::connect(&address, None)).collect();
     // Connections are accepted in order, so all the silent ones came first.
     let _good = Client::ready(&address);
@@ -185,13 +178,12 @@ fn a_thousand_half_open_tls_handshakes_disturb_nobody() {
     dir.run_with_stdin("send lines", b"one\n").success();
     half_open_handshakes_disturb_nobody(&dir);
     // The same for a node that passes connections on.
-    let mut holder = dir.spawn("serve --listen none");
-    holder.wait_for_line("serving");
+    let (_holder, _) = dir.serve("--listen none");
     half_open_handshakes_disturb_nobody(&dir);
 }
 
 fn half_open_handshakes_disturb_nobody(dir: &TestDir) {
-    let (node, address) = node(dir, "");
+    let (node, address) = dir.serve("");
     let hello = client_hello();
     let beginnings: [&[u8]; 3] =
         [&hello, &hello[..hello.len() / 2], &[0x16, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff]];
@@ -229,7 +221,7 @@ fn attacked(dir: &TestDir) -> (Process, String, usize) {
     dir.run_with_stdin("send big", &line.repeat(64)).success();
     let good = [&[b'g'; 1023][..], b"\n"].concat().repeat(size(32, 512) << 10);
     dir.run_with_stdin("send good", &good).success();
-    let (node, address) = node(dir, "");
+    let (node, address) = dir.serve("");
     (node, address, good.len())
 }
 

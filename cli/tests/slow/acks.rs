@@ -29,10 +29,9 @@ impl Scene {
         let dir = TestDir::new();
         fs::write(dir.path("input"), lines(0..LINES)).unwrap();
         dir.run(&format!("create x {settings}")).success();
-        let mut node = (route != Route::Local).then(|| dir.spawn("serve --listen 127.0.0.1:0"));
-        let serving = node.as_mut().map(|node| node.wait_for_line("serving"));
-        let send = match serving.filter(|_| route == Route::Remote) {
-            Some(line) => format!("send {}/x input --acks", line.rsplit(' ').next().unwrap()),
+        let (node, address) = (route != Route::Local).then(|| dir.serve("")).unzip();
+        let send = match address.filter(|_| route == Route::Remote) {
+            Some(address) => format!("send {address}/x input --acks"),
             None => "send x input --acks --listen none".to_owned(),
         };
         Scene { _node: node, dir, send }

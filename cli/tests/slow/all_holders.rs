@@ -34,7 +34,7 @@ impl Fleet {
 
     fn start(&mut self, name: &'static str) {
         let mut node = self.spawn(&format!("serve --data-dir {name} --listen 127.0.0.1:0"));
-        let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+        let address = node.wait_until_serving();
         if self.join.is_empty() {
             self.join = format!("--join {address}");
         }
@@ -50,8 +50,7 @@ impl Fleet {
     }
 
     fn send(&self, node: &str, channel: &str, line: &str) {
-        let send = format!("send {channel} --data-dir {node} --listen none");
-        self.dir.run_with_stdin(&send, format!("{line}\n").as_bytes()).success();
+        self.dir.send_lines(&format!("{channel} --data-dir {node}"), &[line]);
     }
 
     fn spawn(&self, command: &str) -> Process {

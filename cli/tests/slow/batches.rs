@@ -74,8 +74,7 @@ fn no_record_is_lost_when_the_receiver_is_killed_within_a_batch() {
 #[test]
 fn the_records_of_a_channel_whose_cursor_is_moved_leave_the_batch_that_is_retried() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     shell(&dir, "echo a0 | $NC send s/a; printf 'bad\\nb1\\n' | $NC send s/b; echo a1 | $NC send s/a")
         .success();
     for (cursor, batch) in [("one", ""), ("many", "--batch 10")] {

@@ -95,8 +95,7 @@ fn many_channels_and_idle_resources_are_measured() {
 fn measuring_through_a_running_node_leaves_no_channels_there() {
     let dir = TestDir::new();
     let addr = netchan_suite::free_address();
-    let mut node = dir.spawn(&format!("serve --listen {addr}"));
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve(&format!("--listen {addr}"));
     let words = format!("stream latency --size 64 --seconds 0.1 --rate 1000 --runs 1 --connect {addr}");
     let all = bench(&dir, &words);
     assert!(row(&all, "stream")["medians"]["records_per_s"].as_f64().unwrap() > 0.0);

@@ -181,8 +181,7 @@ fn a_backup_that_is_away_is_reported_and_catches_up() {
 
     mount(&dir);
     fs::write(dir.path("config.toml"), format!("[defaults]\nbucket = '{}'", url(&dir))).unwrap();
-    let mut node = dir.spawn("serve --listen none --config config.toml --bucket-interval 2s");
-    node.wait_for_line("serving");
+    let (node, _) = dir.serve("--listen none --config config.toml --bucket-interval 2s");
     stop(node).success();
     dir.run(&format!("restore {} --data-dir b", url(&dir))).success();
     assert_eq!(dir.run(&format!("{ALL} --data-dir b")).success().lines(), ["1", "2"]);

@@ -23,18 +23,11 @@ fn end(node: Process) {
     node.wait().success();
 }
 
-/// A node on this machine that others can reach, and its address.
-fn serving(dir: &TestDir, flags: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {flags}"));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
-
 #[test]
 fn info_shows_the_settings_of_partitions_and_of_channels_on_another_node() {
     let dir = channel_app("--keep-age 7d --ceiling 60M --when-full block");
     dir.run("create shops --partitions 3 --keep-age 7d --ceiling 60M --when-full block").success();
-    let (_node, address) = serving(&dir, "");
+    let (_node, address) = dir.serve("");
     let limits = "about 7 days, never more than 60.0 MiB, senders wait when it is full";
     for channel in ["app", "shops"] {
         let here = dir.run(&format!("info {channel}")).success().lines();
@@ -100,7 +93,7 @@ fn truncated_records_are_deleted_and_receivers_get_a_gap() {
 #[test]
 fn settings_can_be_changed_locally_and_from_another_machine() {
     let (dir, elsewhere) = (channel_app(""), TestDir::new());
-    let (node, address) = serving(&dir, "");
+    let (node, address) = dir.serve("");
     let away = format!("{address}/app");
     for (by, target, count) in [(&dir, "app", 900), (&elsewhere, &*away, 800)] {
         let output = by.run(&format!("-v set {target} --keep-records {count} --hold-cursors 1G")).success();
@@ -157,7 +150,7 @@ fn settings_can_be_changed_locally_and_from_another_machine() {
 #[test]
 fn create_succeeds_again_only_with_the_same_settings() {
     let (dir, elsewhere) = (TestDir::new(), TestDir::new());
-    let (node, address) = serving(&dir, "");
+    let (node, address) = dir.serve("");
     for (by, at) in [(&dir, String::new()), (&elsewhere, format!("{address}/"))] {
         let name = if at.is_empty() { "here" } else { "there" };
         let line = format!("create {at}{name} --durability os --keep-age 7d --hold-cursors 1G --unsealable");
@@ -210,7 +203,7 @@ fn a_token_allows_its_rights_and_an_error_names_the_missing_one() {
         std::fs::write(elsewhere.path(file), token).unwrap();
     }
     let (node, address) =
-        serving(&dir, "--token-file owner --grant read,status=reader --grant publish,change=clerk");
+        dir.serve("--token-file owner --grant read,status=reader --grant publish,change=clerk");
     let target = format!("{address}/app");
     let by = |file: &str, line: &str| elsewhere.run(&format!("{line} --token-file {file}"));
     by("reader", &format!("info {target}")).success();
@@ -259,7 +252,7 @@ fn grants_can_be_set_in_the_configuration_file_and_by_a_variable() {
             command.args(["--config", "config.toml"]);
         }
         let mut node = dir.spawn_command(command);
-        let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+        let address = node.wait_until_serving();
         let away = TestDir::new();
         std::fs::write(away.path("reader"), "a reader's").unwrap();
         away.run(&format!("info {address}/app --token-file reader")).success();
@@ -286,7 +279,7 @@ fn grants_can_be_set_in_the_configuration_file_and_by_a_variable() {
 #[test]
 fn settings_that_an_existing_channel_does_not_have_are_named() {
     let dir = channel_app("--keep-age 7d");
-    let (_node, address) = serving(&dir, "");
+    let (_node, address) = dir.serve("");
     for target in ["app", &format!("{address}/app")] {
         let same = dir.run_with_stdin(&format!("send {target} --keep-age 7d"), b"x\n").success().stderr;
         assert!(!same.contains("settings"), "{same}");
@@ -309,7 +302,7 @@ fn settings_that_an_existing_channel_does_not_have_are_named() {
 #[test]
 fn a_channel_that_is_created_on_another_node_gets_its_settings() {
     let dir = TestDir::new();
-    let (_node, address) = serving(&dir, "");
+    let (_node, address) = dir.serve("");
     dir.run_with_stdin(&format!("send {address}/new --keep-age 7d"), b"x\n").success();
     assert_eq!(info_of(&dir, "new")["retention"]["max_age_ns"], 604_800_000_000_000_u64);
 }
@@ -357,7 +350,7 @@ fn a_node_chooses_the_settings_of_new_channels_that_others_leave_open() {
     let (dir, elsewhere) = (TestDir::new(), TestDir::new());
     std::fs::write(dir.path("config.toml"), "[defaults]\nkeep_size = '2M'\nwhen_full = 'trim-oldest'\n")
         .unwrap();
-    let (_node, address) = serving(&dir, "--config config.toml --ceiling 9M --keep-records 100");
+    let (_node, address) = dir.serve("--config config.toml --ceiling 9M --keep-records 100");
     let send = |line: &str| elsewhere.run_with_stdin(line, b"x\n").success();
     send(&format!("send {address}/sent"));
     send(&format!("send {address}/chosen --keep-size none --keep-records 5"));
@@ -411,7 +404,7 @@ fn a_token_without_the_right_to_create_sends_without_a_warning_unless_settings_d
     for at in [&dir, &elsewhere] {
         std::fs::write(at.path("clerk"), "a clerk's").unwrap();
     }
-    let (_node, address) = serving(&dir, "--token-file owner --grant publish,read=clerk");
+    let (_node, address) = dir.serve("--token-file owner --grant publish,read=clerk");
     let send = |options: &str| {
         let line = format!("send {address}/app --token-file clerk {options}");
         elsewhere.run_with_stdin(&line, b"x\n").success().stderr
@@ -460,7 +453,7 @@ fn limits_that_would_fill_a_channel_for_good_are_refused_with_those_that_work() 
     dir.run("set app --keep-size 10M --ceiling 14M").success();
     dir.run("set app --keep-size 14M --when-full trim-oldest").success();
 
-    let (_node, address) = serving(&dir, "");
+    let (_node, address) = dir.serve("");
     for target in ["new".to_owned(), format!("{address}/new")] {
         let done =
             dir.run_with_stdin(&format!("send {target} --keep-size 10M --ceiling 10M"), b"1\n").code(1);
@@ -533,7 +526,7 @@ fn an_expiry_is_shown_and_the_next_node_applies_it() {
         lines.iter().any(|line| line.starts_with("expires") && line.contains("  at 2099-01-01")),
         "{lines:?}"
     );
-    let (node, _) = serving(&dir, "");
+    let (node, _) = dir.serve("");
     wait_until("the channel has expired", || {
         (dir.run("ls --json").success().lines().len() == 1).then_some(())
     });
@@ -552,7 +545,7 @@ fn idle_days_and_records(dir: &TestDir, channel: &str) -> (Option<u64>, Option<u
 #[test]
 fn send_and_copy_give_a_new_channel_an_idle_time_beside_its_retention() {
     let dir = channel_app("--expire-idle 3d --keep-records 5000");
-    let (_node, address) = serving(&dir, "--keep-records 7000");
+    let (_node, address) = dir.serve("--keep-records 7000");
     dir.run_with_stdin(&format!("send {address}/sent --expire-idle 3d"), b"x\n").success();
     dir.run(&format!("copy app {address}/copied --expire-idle 3d")).success();
     dir.run(&format!("copy app* {address}/pushed/ --expire-idle 3d --keep-records 5000")).success();
@@ -577,7 +570,7 @@ fn the_configuration_file_has_defaults_for_patterns() {
     for args in ["other", "hosts/sent", "hosts/own --keep-records 9 --expire-idle none"] {
         dir.run_with_stdin(&format!("send --config file {args}"), b"x\n").success();
     }
-    let (_node, address) = serving(&dir, "--config file");
+    let (_node, address) = dir.serve("--config file");
     dir.run_with_stdin(&format!("send {address}/hosts/late"), b"x\n").success();
     for (channel, expected) in [
         ("other", (None, Some(1))),

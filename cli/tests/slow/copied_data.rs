@@ -82,8 +82,7 @@ fn a_position_from_the_output_continues_after_its_record_and_notices_a_restored_
 #[test]
 fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --data-dir node --listen 127.0.0.1:0");
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (node, address) = dir.serve("--data-dir node");
     let received = || dir.run(&format!("recv {address}/x --from earliest --no-follow")).stdout;
     let resume = format!("send {address}/x --resume app.log");
     let mut log = std::fs::File::create(dir.path("app.log")).unwrap();
@@ -114,8 +113,7 @@ fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
 #[test]
 fn a_follower_sends_again_what_its_node_has_lost_by_a_restore_or_with_its_directory() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --data-dir node --listen 127.0.0.1:0");
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (mut node, address) = dir.serve("--data-dir node");
     let wait_for = |count| {
         let received = || dir.run(&format!("recv {address}/x --from earliest --no-follow")).stdout;
         wait_until("the lines", || (received() == lines(0..count)).then_some(()));
@@ -149,8 +147,7 @@ fn running_receivers_with_cursors_are_told_of_a_restored_backup_and_skip_nothing
         let dir = TestDir::new();
         let send = |to: &str, numbers| dir.run_with_stdin(&format!("send {to}"), &lines(numbers)).success();
         let serve = |address: &str| {
-            let mut node = dir.spawn(&format!("serve --data-dir node --listen {address}"));
-            let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+            let (node, address) = dir.serve(&format!("--data-dir node --listen {address}"));
             (node, address)
         };
         let (node, at) = serve("127.0.0.1:0");
@@ -201,8 +198,7 @@ fn running_receivers_with_cursors_are_told_of_a_restored_backup_and_skip_nothing
 #[test]
 fn an_idle_copy_ends_when_its_destination_takes_no_more_records() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     dir.run_with_stdin("send x", b"0\n").success();
     let copying = dir.spawn("copy x y --follow");
     dir.run("recv y --from earliest --count 1").success();
@@ -219,8 +215,7 @@ fn a_running_pattern_receiver_gets_a_channel_that_was_restored_to_before_its_sea
         dir.run_with_stdin("send s/x -q", b"1\n").success();
         let address = netchan_suite::free_address().to_string();
         let serve = || {
-            let mut node = dir.spawn(&format!("serve --listen {address}"));
-            node.wait_for_line("serving");
+            let (node, _) = dir.serve(&format!("--listen {address}"));
             node
         };
         dir.run(&format!("recv s/* --from earliest --count 0 {words}")).success();

@@ -125,8 +125,7 @@ fn a_copy_ends_when_its_target_was_restored_from_a_backup_and_the_next_one_fills
     let dir = TestDir::new();
     let port = free_port();
     let serve = || {
-        let mut node = dir.spawn(&format!("serve --data-dir b --listen 127.0.0.1:{port}"));
-        node.wait_for_line("serving");
+        let (node, _) = dir.serve(&format!("--data-dir b --listen 127.0.0.1:{port}"));
         node
     };
     let stop = |node: Process| {
@@ -216,7 +215,7 @@ fn a_channel_is_copied_to_and_from_a_place_of_the_configuration_file() {
     let mut command = dir.netchan("serve --listen 127.0.0.1:0 --token secret");
     command.env("NETCHAN_DATA_DIR", dir.path("other"));
     let mut node = dir.spawn_command(command);
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let address = node.wait_until_serving();
     fs::create_dir_all(dir.path("config/netchan")).unwrap();
     let places = format!(
         "[places.there]\naddress = \"{address}\"\ntoken = \"secret\"\n[places.cmd]\nvia = \"netchan serve --stdio\"\n"

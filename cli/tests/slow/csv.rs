@@ -6,10 +6,6 @@ use std::fs;
 use crate::disks::shell;
 use crate::program::{TestDir, assert_same};
 
-fn received(dir: &TestDir, words: &str) -> Vec<String> {
-    dir.run(&format!("recv x --from earliest --no-follow {words}")).success().lines()
-}
-
 #[test]
 fn each_file_has_its_own_header_and_columns_are_fields() {
     let dir = TestDir::new();
@@ -17,7 +13,7 @@ fn each_file_has_its_own_header_and_columns_are_fields() {
     let wide = "\u{feff}price;id\r\n11;3\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     fs::write(dir.path("b"), wide.collect::<Vec<_>>()).unwrap();
     assert_eq!(dir.run("send x a b --csv --key-field id --listen none").success().stderr, "");
-    assert_eq!(received(&dir, "--filter json.price>10 --format %k=%j{price}"), ["2=10.5", "3=11"]);
+    assert_eq!(dir.received("x --filter json.price>10 --format %k=%j{price}").lines(), ["2=10.5", "3=11"]);
 }
 
 #[test]
@@ -34,7 +30,7 @@ fn a_later_run_knows_the_header_and_waits_for_the_end_of_a_quoted_field() {
         r#"{"id":"3","note":"d"}"#,
         r#"{"n":"4"}"#,
     ];
-    assert_eq!(received(&dir, ""), expected);
+    assert_eq!(dir.received("x").lines(), expected);
 }
 
 #[test]
@@ -44,7 +40,7 @@ fn an_invalid_row_is_named_and_a_missing_header_is_suspected() {
     let said = dir.run("send x a --csv --resume --listen none").code(1).stderr;
     assert!(said.contains("row 3: the header has 2 fields, but this row has 1"), "{said}");
     dir.run("send x a --csv --resume --skip-invalid=bad --listen none").success();
-    assert_eq!(received(&dir, "--format %j{id}"), ["1", "3"]);
+    assert_eq!(dir.received("x --format %j{id}").lines(), ["1", "3"]);
     assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "2\n");
     let said = dir.run_with_stdin("send y --csv --listen none", b"ORD-1001,a\nORD-1002,b\n").success().stderr;
     assert!(said.contains("taken as the header and not sent"), "{said}");
@@ -89,7 +85,7 @@ fn a_rotated_file_with_an_open_quote_spoils_no_other_row() {
     let said =
         shell(&dir, &format!(r"mv a.csv a.csv.1; printf 'id,t\n4,d\n' >a.csv; {send}")).success().stderr;
     assert!(said.contains("row 3: field 2 has no closing quote"), "{said}");
-    assert_eq!(received(&dir, "--format %j{id}"), ["1", "3", "4"]);
+    assert_eq!(dir.received("x --format %j{id}").lines(), ["1", "3", "4"]);
 }
 
 #[test]
@@ -126,7 +122,7 @@ fn given_columns_hold_for_a_log_that_loses_its_header_when_it_is_rotated() {
     assert_eq!(shell(&dir, &format!("{rotate}; {send}")).success().stderr, "");
     let expected =
         [r#"{"id":"1","price":"2,5"}"#, r#"{"id":"2","price":"3"}"#, r#"{"id":"3","price":"4\n5"}"#];
-    assert_eq!(received(&dir, ""), expected);
+    assert_eq!(dir.received("x").lines(), expected);
     dir.run_with_stdin("send y --csv --columns id;text --listen none", b"ID;Text\n1;a,b,c\n2;\"x\n3;y\"\n")
         .success();
     assert_eq!(dir.run("recv y --from earliest --no-follow --format %j{id}").success().lines(), ["1", "2"]);
@@ -485,6 +481,6 @@ fn lines_that_end_with_carriage_returns_give_the_same_records() {
         let wide: Vec<_> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         fs::write(dir.path("wide.csv"), wide).unwrap();
         shell(&dir, &format!("$NC send x --csv {input}")).success();
-        assert_eq!(received(&dir, ""), [r#"{"id":"1","n":"a"}"#, r#"{"id":"2","n":"b"}"#], "{input}");
+        assert_eq!(dir.received("x").lines(), [r#"{"id":"1","n":"a"}"#, r#"{"id":"2","n":"b"}"#], "{input}");
     }
 }

@@ -19,13 +19,7 @@ fn numbers(range: std::ops::Range<u64>) -> Vec<u8> {
 /// A node with a channel of `lines` numbers, and its address.
 fn node(dir: &TestDir, lines: u64) -> (Process, String) {
     dir.run_with_stdin("send x --listen none", &numbers(0..lines)).success();
-    serve(dir, "127.0.0.1:0")
-}
-
-pub(crate) fn serve(dir: &TestDir, address: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen {address}"));
-    let line = node.wait_for_line("serving");
-    (node, line.rsplit(' ').next().unwrap().to_owned())
+    dir.serve("")
 }
 
 fn shown(dir: &TestDir, words: &str) -> Value {
@@ -140,7 +134,7 @@ fn cursors_of_partitions_and_of_a_pattern_are_shown_moved_and_deleted() {
         dir.run_with_stdin(&format!("send {channel}"), &numbers(0..5)).success();
     }
     dir.run_with_stdin("send shops --partitions 2", &numbers(0..8)).success();
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     for (place, channels, records) in [
         ("logs/*", ["logs/a", "logs/b"], 10),
         ("shops", ["shops@0", "shops@1"], 8),
@@ -216,7 +210,7 @@ fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_an
             1 => {
                 // The receiver keeps running, and continues with the next node.
                 node.kill();
-                (node, _) = serve(&dir, &address);
+                (node, _) = dir.serve(&format!("--listen {address}"));
                 std::thread::sleep(Duration::from_micros(random.below(100_000)));
                 receiver.kill().stderr
             }
@@ -224,7 +218,7 @@ fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_an
                 node.child.kill().unwrap();
                 let err = receiver.kill().stderr;
                 node.kill();
-                (node, _) = serve(&dir, &address);
+                (node, _) = dir.serve(&format!("--listen {address}"));
                 err
             }
         };
@@ -288,7 +282,7 @@ fn each_channel_of_a_pattern_continues_from_its_own_cursor() {
     assert_eq!(done.status.code(), Some(5), "{}", done.stderr);
     assert_eq!(shown(&dir, "logs/a w")["offset"], 2);
 
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     let first = dir.spawn(&format!("recv {address}/logs/* --cursor w --commit-every 10ms"));
     wait_until("the first to have received", || first.stdout().ends_with(b"3\n").then_some(()));
     let second = dir.spawn(&format!("recv {address}/logs/* --cursor w"));
@@ -326,7 +320,7 @@ fn a_cursor_of_a_channel_with_partitions_has_a_position_in_each() {
 #[test]
 fn a_cursor_that_waited_for_a_channel_with_partitions_gets_all_of_it() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     let receiver = dir.spawn(&format!("recv {address}/shops --cursor w --count 3"));
     wait_until("the cursor", || (!dir.run("cursor ls").success().stdout.is_empty()).then_some(()));
     dir.run_with_stdin("send shops --partitions 3", &numbers(0..3)).success();
@@ -343,7 +337,7 @@ fn after_sigkill_the_channels_of_a_pattern_continue_at_their_cursors() {
     for name in NAMES {
         dir.run_with_stdin(&format!("send logs/{name} --listen none"), &numbers(0..lines)).success();
     }
-    let (mut node, address) = serve(&dir, "127.0.0.1:0");
+    let (mut node, address) = dir.serve("");
     let (mut random, mut stands, mut moved) = (Random(0x7061_7474), [0; 3], 0);
     for round in 0..kills() {
         let every = ["0s", "2ms", "20ms"][random.below(3) as usize];
@@ -357,7 +351,7 @@ fn after_sigkill_the_channels_of_a_pattern_continue_at_their_cursors() {
         if random.below(3) == 0 {
             // The receiver continues with the next node.
             node.kill();
-            (node, _) = serve(&dir, &address);
+            (node, _) = dir.serve(&format!("--listen {address}"));
             std::thread::sleep(Duration::from_micros(random.below(100_000)));
         }
         receiver.kill();
@@ -418,8 +412,7 @@ fn records_that_were_deleted_before_a_cursor_had_passed_them_are_counted() {
 #[test]
 fn a_channel_that_is_created_again_under_a_pattern_is_reported_once() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("");
     dir.run_with_stdin("send rooms/a", b"1\n").success();
     let mut receiver = dir.spawn("recv rooms/* --cursor c --from earliest");
     receiver.wait_for_stdout(2);
@@ -434,8 +427,7 @@ fn a_channel_that_is_created_again_under_a_pattern_is_reported_once() {
 fn moving_the_cursor_frees_a_receiver_that_retries_a_record_and_top_shows_its_lag() {
     for target in ["jobs/x", "jobs/*"] {
         let dir = TestDir::new();
-        let mut node = dir.spawn("serve --listen none");
-        node.wait_for_line("serving");
+        let (_node, _) = dir.serve("--listen none");
         dir.run_with_stdin("send jobs/x", b"a\nbad\nb\nc\n").success();
         let words = format!("recv {target} --from earliest --cursor db --on-failure retry --exec");
         let mut receiver = dir.spawn_with(&words, "grep -v bad");
@@ -465,8 +457,7 @@ fn other_channels_are_committed_while_a_record_is_retried() {
 fn a_record_is_retried_while_the_node_of_its_cursor_is_down() {
     let dir = TestDir::new();
     let address = netchan_suite::free_address().to_string();
-    let mut node = dir.spawn(&format!("serve --listen {address}"));
-    node.wait_for_line("serving");
+    let (node, _) = dir.serve(&format!("--listen {address}"));
     dir.run_with_stdin("send x", b"a\n").success();
     let words = format!("recv {address}/x --from earliest --cursor db --on-failure retry --exec");
     let mut receiver = dir.spawn_with(&words, "test -e works && cat");

@@ -100,8 +100,7 @@ fn a_problem_is_reported_with_its_solution_and_exit_code_1() {
 #[test]
 fn other_nodes_must_answer_and_accept_the_token() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token s3cret");
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (node, address) = dir.serve("--token s3cret");
     let gone = netchan_suite::free_address().to_string();
     let program = env!("CARGO_BIN_EXE_netchan");
     let config = format!(

@@ -8,7 +8,7 @@ use crate::program::{Process, TestDir, wait_until};
 const FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 
 /// Starts `netchan send ARGS --event-time FORMAT` an hour east of UTC.
-fn send(dir: &TestDir, args: &str, format: &str) -> Process {
+fn spawn_with_event_time(dir: &TestDir, args: &str, format: &str) -> Process {
     let mut command = dir.netchan(args);
     command.args(["--event-time", format]).env("TZ", "CET-1");
     dir.spawn_command(command)
@@ -16,7 +16,7 @@ fn send(dir: &TestDir, args: &str, format: &str) -> Process {
 
 /// The event time of each record, without its date, and its first word. Records without one have `-`.
 fn received(dir: &TestDir) -> Vec<String> {
-    let done = dir.run("recv app --from earliest --no-follow --format %h{event-time}|%s").success();
+    let done = dir.received("app --format %h{event-time}|%s");
     let short = |line: &String| {
         let (time, payload) = line.split_once('|').unwrap();
         let time = time.get(11..19).unwrap_or("-");
@@ -30,7 +30,7 @@ fn a_line_has_the_time_that_stands_in_it_or_that_of_the_line_before() {
     let dir = TestDir::new();
     let log = "log of app\n[1] 2026-03-04 05:06:07,5 a\n at Main:12\n2026-03-04 05:06:08 b";
     fs::write(dir.path("app.log"), log).unwrap();
-    let done = send(&dir, "send app app.log", FORMAT).wait().success();
+    let done = spawn_with_event_time(&dir, "send app app.log", FORMAT).wait().success();
     assert!(done.stderr.contains("line 1: no time in the format '%Y-%m-%d"), "{}", done.stderr);
     assert_eq!(received(&dir), ["- app", "04:06:07 a", "04:06:07 Main:12", "04:06:08 b"]);
     let payloads = dir.run("recv app --from earliest --no-follow").success().stdout;
@@ -44,7 +44,7 @@ fn a_line_has_the_time_that_stands_in_it_or_that_of_the_line_before() {
 fn other_headers_and_keys_are_kept() {
     let dir = TestDir::new();
     fs::write(dir.path("app.log"), "k1#2026-03-04 05:06:07 a\nk2#b\n").unwrap();
-    send(&dir, "send app app.log -H a=1 -K #", FORMAT).wait().success();
+    spawn_with_event_time(&dir, "send app app.log -H a=1 -K #", FORMAT).wait().success();
     let done = dir.run("recv app --from earliest --no-follow --format %k,%h{a},%e{s},%s").success();
     assert_eq!(done.lines(), ["k1,1,1772597167,2026-03-04 05:06:07 a", "k2,1,1772597167,b"]);
     dir.run_with_stdin(
@@ -59,9 +59,9 @@ fn other_headers_and_keys_are_kept() {
 fn a_format_that_no_line_has_is_reported() {
     let dir = TestDir::new();
     fs::write(dir.path("app.log"), "2026-03-04 05:06:07 a\nb\n").unwrap();
-    let done = send(&dir, "send app app.log", "%d/%b/%Y").wait().success();
+    let done = spawn_with_event_time(&dir, "send app app.log", "%d/%b/%Y").wait().success();
     assert!(done.stderr.contains("no line has a time as --event-time describes it"), "{}", done.stderr);
-    let done = send(&dir, "send app app.log", "%Y-%q").wait().code(2);
+    let done = spawn_with_event_time(&dir, "send app app.log", "%Y-%q").wait().code(2);
     assert!(done.stderr.contains("not a format that can be read"), "{}", done.stderr);
 }
 
@@ -75,7 +75,7 @@ fn a_run_that_continues_knows_the_time_of_the_line_before() {
             ["2026-03-04 05:06:07 a\n", "at b\n", "at c\n2026-03-04 05:06:08 d\n"].iter().enumerate()
         {
             log.write_all(lines.as_bytes()).unwrap();
-            let running = send(&dir, &format!("send app app.log {flag}"), FORMAT);
+            let running = spawn_with_event_time(&dir, &format!("send app app.log {flag}"), FORMAT);
             if flag == "--resume" {
                 assert!(!running.wait().success().stderr.contains("without an event time"));
                 continue;
@@ -95,7 +95,7 @@ fn a_zone_after_the_time_counts_although_the_format_has_none() {
     let dir = TestDir::new();
     let log = "2026-03-04 05:06:07Z a\n2026-03-04 05:06:07.5+0300 b\n2026-03-04 05:06:07 UTC c\n2026-03-04 05:06:07 d\n";
     fs::write(dir.path("app.log"), log).unwrap();
-    assert_eq!(send(&dir, "send app app.log", FORMAT).wait().success().stderr, "");
+    assert_eq!(spawn_with_event_time(&dir, "send app app.log", FORMAT).wait().success().stderr, "");
     assert_eq!(received(&dir), ["05:06:07 a", "02:06:07 b", "05:06:07 c", "04:06:07 d"]);
 }
 
@@ -108,7 +108,7 @@ fn a_format_that_ends_to_match_is_reported_with_the_line_and_the_number_of_lines
         "2026-03-04 05:06:07 a\n2026-03-04 05:06:08 b\n04/03/2026 05:06:09 c\n04/03/2026 05:06:10 d\n",
     )
     .unwrap();
-    let done = send(&dir, "send app app.log", FORMAT).wait().success();
+    let done = spawn_with_event_time(&dir, "send app app.log", FORMAT).wait().success();
     assert_eq!(done.stderr.matches("no time in the format").count(), 1, "{}", done.stderr);
     assert!(done.stderr.contains("app.log, line 3: no time in the format '%Y-%m-%d"), "{}", done.stderr);
     assert!(
@@ -116,7 +116,7 @@ fn a_format_that_ends_to_match_is_reported_with_the_line_and_the_number_of_lines
         "{}",
         done.stderr
     );
-    let mut follower = send(&dir, "send b --follow app.log --acks --listen none", FORMAT);
+    let mut follower = spawn_with_event_time(&dir, "send b --follow app.log --acks --listen none", FORMAT);
     follower.wait_for_stdout(2);
     follower.wait_for_line("line 3: no time");
     follower.signal("TERM");
@@ -131,10 +131,12 @@ fn times_are_read_from_utf_16() {
     let bytes: Vec<u8> =
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     fs::write(dir.path("app.log"), bytes).unwrap();
-    assert_eq!(send(&dir, "send app app.log", FORMAT).wait().success().stderr, "");
+    assert_eq!(spawn_with_event_time(&dir, "send app app.log", FORMAT).wait().success().stderr, "");
     assert_eq!(received(&dir), ["04:06:07 a", "04:06:08 b"]);
     for flag in ["--follow", "--resume"] {
-        let done = send(&dir, &format!("send x app.log {flag} --listen none"), FORMAT).wait().code(1);
+        let done = spawn_with_event_time(&dir, &format!("send x app.log {flag} --listen none"), FORMAT)
+            .wait()
+            .code(1);
         assert!(done.stderr.contains("is UTF-16; to send its text, convert it"), "{}", done.stderr);
     }
 }

@@ -144,8 +144,7 @@ fn a_nearly_full_disk_ends_the_sender_and_takes_the_queued_records() {
 #[test]
 fn an_output_keeps_no_part_of_a_record_that_could_not_be_written() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let lines = numbers(300);
     dir.run_with_stdin("send x", &lines).success();
     for (output, file) in [("out", "out"), ("logs/", "logs/x.log")] {
@@ -160,8 +159,7 @@ fn an_output_keeps_no_part_of_a_record_that_could_not_be_written() {
 #[test]
 fn an_unfinished_line_is_ended_also_after_a_first_run_that_could_not_write() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let lines = numbers(300);
     dir.run_with_stdin("send x", &lines).success();
     fs::write(dir.path("out"), "half").unwrap();
@@ -198,8 +196,7 @@ fn a_disk_filled_by_other_programs_keeps_all_durable_records() {
     let reports = done.stderr.matches("the volume is nearly full").count();
     assert!(reports <= 2, "the channel's log and the node's state log report it once each: {}", done.stderr);
     // A sender through another program's node gets the error too.
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (node, _) = dir.serve("--listen none");
     while filler.write_all(&[1; 4096]).is_ok() {}
     let through = dir.run("send x more --listen none").code(1);
     assert_message(

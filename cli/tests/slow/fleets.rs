@@ -6,9 +6,7 @@ use crate::program::{Process, TestDir, has_line_with, wait_until};
 
 /// A node with this data directory, and its address. Its token keeps the nodes of other tests out.
 fn serve(dir: &TestDir, data: &str, more: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --data-dir {data} --listen 127.0.0.1:0 {} {more}", token(dir)));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
+    dir.serve(&format!("--data-dir {data} {} {more}", token(dir)))
 }
 
 fn token(dir: &TestDir) -> String {

@@ -148,13 +148,7 @@ fn each_line_of_a_rotated_log_arrives_once_although_its_sender_is_killed() {
 fn each_line_of_a_rotated_log_reaches_another_node_once_although_both_are_killed() {
     let dir = TestDir::new();
     let address = format!("127.0.0.1:{}", free_port());
-    let serve = || {
-        let mut command = dir.netchan(&format!("serve --listen {address}"));
-        command.env("NETCHAN_DATA_DIR", dir.path("other"));
-        let mut node = dir.spawn_command(command);
-        node.wait_for_line("serving");
-        node
-    };
+    let serve = || dir.serve(&format!("--listen {address} --data-dir other")).0;
     let mut random = Random(0x6f74_6865);
     let mut node = Some(serve());
     each_line_arrives_once(&dir, &format!("{address}/app"), |number, sender| {
@@ -177,11 +171,6 @@ pub(crate) fn after_losses(dir: &TestDir, channel: &str) -> Vec<String> {
     dir.spawn_with(&recv, "header.after-loss exists").wait().success().lines()
 }
 
-fn received(dir: &TestDir, channel: &str) -> String {
-    String::from_utf8(dir.run(&format!("recv {channel} --from earliest --no-follow")).success().stdout)
-        .unwrap()
-}
-
 #[test]
 fn a_half_written_last_line_waits_for_its_end() {
     let dir = TestDir::new();
@@ -190,13 +179,13 @@ fn a_half_written_last_line_waits_for_its_end() {
     let send = "send app app.log --resume --listen none";
     let done = dir.run(send).success();
     assert!(done.stderr.contains("app.log") && done.stderr.contains("--complete"), "{}", done.stderr);
-    assert_eq!(received(&dir, "app"), "one\ntwo\n");
+    assert_eq!(dir.received("app").text(), "one\ntwo\n");
     fs::write(&log, "one\ntwo\nthree\nfour").unwrap();
     dir.run(send).success();
-    assert_eq!(received(&dir, "app"), "one\ntwo\nthree\n");
+    assert_eq!(dir.received("app").text(), "one\ntwo\nthree\n");
     dir.run(&format!("{send} --seal")).success();
     dir.run(&format!("{send} --seal")).success();
-    assert_eq!(received(&dir, "app"), "one\ntwo\nthree\nfour");
+    assert_eq!(dir.received("app").text(), "one\ntwo\nthree\nfour");
 }
 
 #[test]
@@ -210,7 +199,7 @@ fn after_a_rotation_resume_finishes_the_old_file_and_goes_on_with_the_new_one() 
     fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
     log("app.log", "4\n");
     send();
-    assert_eq!(received(&dir, "app"), "1\n2\n3\n4\n");
+    assert_eq!(dir.received("app").text(), "1\n2\n3\n4\n");
     log("app.log", "4\n5\n");
     send();
     // Files that are compressed meanwhile are found too.
@@ -219,7 +208,7 @@ fn after_a_rotation_resume_finishes_the_old_file_and_goes_on_with_the_new_one() 
     assert!(gzip.success());
     log("app.log", "6\n");
     send();
-    assert_eq!(received(&dir, "app"), "1\n2\n3\n4\n5\n6\n");
+    assert_eq!(dir.received("app").text(), "1\n2\n3\n4\n5\n6\n");
 }
 
 #[test]
@@ -232,7 +221,7 @@ fn a_log_that_is_given_with_its_rotated_files_is_resumed_as_one() {
     write("app.log.1", "2\n");
     write("app.log", "3\n");
     send("app.log app.log.1 app.log.2");
-    assert_eq!(received(&dir, "app"), "1\n2\n3\n");
+    assert_eq!(dir.received("app").text(), "1\n2\n3\n");
     rename("app.log.2", "app.log.3");
     rename("app.log.1", "app.log.2");
     write("app.log", "3\n4\n");
@@ -240,7 +229,7 @@ fn a_log_that_is_given_with_its_rotated_files_is_resumed_as_one() {
     write("app.log", "5\n");
     send("app.log app.log.1 app.log.2 app.log.3");
     send("app.log app.log.1");
-    assert_eq!(received(&dir, "app"), "1\n2\n3\n4\n5\n");
+    assert_eq!(dir.received("app").text(), "1\n2\n3\n4\n5\n");
 }
 
 #[test]
@@ -302,7 +291,7 @@ fn an_edited_file_is_sent_again_only_from_its_start() {
     dir.run("send x list --resume --from-start --listen none").success();
     fs::write(dir.path("list"), "1\n3\n4\n").unwrap();
     dir.run("send x list --resume --listen none").success();
-    assert_eq!(received(&dir, "x"), "1\n2\n1\n3\n4\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n1\n3\n4\n");
 }
 
 #[test]
@@ -343,7 +332,7 @@ fn several_logs_are_followed_into_one_channel_also_one_that_comes_later() {
     append("b.log", "b2\n");
     sender.wait_for_stdout(4);
     sender.kill();
-    assert_eq!(received(&dir, "x"), "a1\nb1\na2\nb2\n");
+    assert_eq!(dir.received("x").text(), "a1\nb1\na2\nb2\n");
 }
 
 #[test]
@@ -393,7 +382,7 @@ fn a_file_goes_on_although_the_channel_has_forgotten_its_producer() {
     }
     fs::write(dir.path("app.log"), &log).unwrap();
     dir.run("send app app.log --resume --listen none").success();
-    assert_eq!(received(&dir, "app").replace("other\n", ""), log);
+    assert_eq!(dir.received("app").text().replace("other\n", ""), log);
 }
 
 #[test]

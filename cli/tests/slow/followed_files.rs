@@ -20,10 +20,6 @@ fn append(dir: &TestDir, name: &str, text: &[u8]) {
     OpenOptions::new().append(true).create(true).open(dir.path(name)).unwrap().write_all(text).unwrap();
 }
 
-fn received(dir: &TestDir) -> String {
-    String::from_utf8(dir.run("recv x --from earliest --no-follow").success().stdout).unwrap()
-}
-
 #[test]
 fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     let dir = TestDir::new();
@@ -46,7 +42,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     let done = stop(sender);
     assert!(has_line_with(&done.stderr, &["app.log", " 1 "]), "{}", done.stderr);
     assert!(after_losses(&dir, "x").is_empty());
-    assert_eq!(received(&dir), "1\n2\n3\n4\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n3\n4\n");
 
     fs::write(dir.path("app.log"), "").unwrap();
     let sender = follow(&dir, "app.log -q");
@@ -73,7 +69,7 @@ fn a_missing_file_or_directory_is_waited_for() {
         sender.wait_for_stdout(2);
         stop(sender);
     }
-    assert_eq!(received(&dir), "1\n2\n1\n2\n", "each once");
+    assert_eq!(dir.received("x").text(), "1\n2\n1\n2\n", "each once");
 }
 
 #[test]
@@ -98,7 +94,7 @@ fn a_line_above_the_limit_is_named_and_can_be_skipped_once() {
     let done = stop(sender);
     assert_eq!(done.stderr.matches("app.log").count(), 1, "{}", done.stderr);
     assert!(has_line_with(&done.stderr, &["app.log", "line 5"]), "{}", done.stderr);
-    assert_eq!(received(&dir), "1\n2\n3\n4\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n3\n4\n");
     assert!(fs::read(dir.path("bad")).unwrap() == [&long[..], &long].concat(), "each is kept once");
 }
 
@@ -116,7 +112,7 @@ fn rotated_files_are_not_followed_beside_their_log() {
     sender.wait_for_stdout(4);
     let done = stop(sender);
     assert!(done.stderr.contains("app.log.1"), "{}", done.stderr);
-    assert_eq!(received(&dir), "1\n2\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n");
 }
 
 #[test]
@@ -148,7 +144,7 @@ fn a_sender_with_a_time_to_wait_waits_for_space_in_its_own_data_directory() {
     sender.wait_for_line("--ceiling");
     dir.run("set x --ceiling none").success();
     sender.wait().success();
-    assert_eq!(received(&dir), lines);
+    assert_eq!(dir.received("x").text(), lines);
 
     let refused = dir.run("send y app.log --ceiling 2M --wait 1s --listen none").code(1);
     assert!(refused.stderr.contains(" 1s"), "{}", refused.stderr);
@@ -166,8 +162,7 @@ fn a_signal_asks_how_far_the_channel_is_behind_the_files() {
     sender.signal("USR1");
     sender.wait_for_line_with(&["app.log", " 4 B"]);
     let _node = {
-        let mut node = dir.spawn(&format!("serve --listen {address}"));
-        node.wait_for_line("serving");
+        let (node, _) = dir.serve(&format!("--listen {address}"));
         node
     };
     sender.wait_for_stdout(2);
@@ -202,7 +197,7 @@ fn numbered_logs_that_are_named_are_followed_beside_the_one_without_a_number() {
     let sender = follow(&dir, words);
     sender.wait_for_stdout(2);
     stop(sender);
-    let mut lines: Vec<_> = received(&dir).lines().map(str::to_owned).collect();
+    let mut lines: Vec<_> = dir.received("x").text().lines().map(str::to_owned).collect();
     lines.sort();
     assert_eq!(lines, ["a1", "a2", "a3", "b1", "b2", "b3"]);
 }
@@ -219,7 +214,7 @@ fn a_numbered_log_that_another_command_follows_is_not_taken_for_a_rotated_one() 
     append(&dir, "worker.log", b"a2\n");
     sender.wait_for_stdout(4);
     stop(sender);
-    assert_eq!(received(&dir), "a1\na2\n");
+    assert_eq!(dir.received("x").text(), "a1\na2\n");
 }
 
 #[test]
@@ -245,7 +240,7 @@ fn a_line_that_grows_is_read_only_where_it_has_grown() {
     sender.wait_for_stdout(4);
     let done = stop(sender);
     assert!(has_line_with(&done.stderr, &["app.log", "line 2", "20971560"]), "{}", done.stderr);
-    assert_eq!(received(&dir), "1\n2\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n");
     assert_eq!(fs::metadata(dir.path("bad")).unwrap().len(), LONG as u64 + 41);
 }
 
@@ -280,7 +275,10 @@ fn a_log_without_a_whole_line_at_the_first_resume_may_be_rotated_or_written_anew
         }
         fs::write(dir.path("app.log"), "2\n").unwrap();
         dir.run(RESUME).success();
-        assert_eq!(received(&dir), if is_rotated { format!("{first}1\n2\n") } else { "2\n".into() });
+        assert_eq!(
+            dir.received("x").text(),
+            if is_rotated { format!("{first}1\n2\n") } else { "2\n".into() }
+        );
     }
 }
 
@@ -315,7 +313,7 @@ fn older_files_of_a_log_that_was_empty_are_not_sent_after_a_restore_without_time
         let said = dir.run(RESUME).success().stderr;
         assert_eq!(said, "");
         assert_eq!(dir.run(RESUME).success().stderr, "");
-        assert_eq!(received(&dir), "1\n", "{rotated:?}");
+        assert_eq!(dir.received("x").text(), "1\n", "{rotated:?}");
     }
 }
 
@@ -327,7 +325,7 @@ fn a_log_that_was_empty_may_be_rotated_to_the_next_higher_number() {
         fs::rename(dir.path("app.log"), dir.path("app.log.3")).unwrap();
         append(&dir, "app.log", b"2\n");
         assert_eq!(dir.run(RESUME).success().stderr, "");
-        assert_eq!(received(&dir), "1\n2\n", "{rotated:?}");
+        assert_eq!(dir.received("x").text(), "1\n2\n", "{rotated:?}");
     }
 }
 
@@ -351,10 +349,10 @@ fn all_dated_files_that_a_link_pointed_to_are_sent() {
         link(&dir, &day(4), b"4\n");
         append(&dir, &day(5), b"5\n");
         assert_eq!(dir.run(RESUME).success().stderr, "");
-        assert_eq!(received(&dir), "1\n2\n3\n4\n");
+        assert_eq!(dir.received("x").text(), "1\n2\n3\n4\n");
         append(&dir, &day(3), b"late\n");
         dir.run(RESUME).success();
-        assert_eq!(received(&dir), "1\n2\n3\n4\nlate\n");
+        assert_eq!(dir.received("x").text(), "1\n2\n3\n4\nlate\n");
     }
 }
 
@@ -368,7 +366,7 @@ fn a_file_has_one_place_by_its_own_name_and_by_a_link() {
     for files in ["app-20261201.log", "app-20261201.log app.log", "app-20261202.log", "app.log"] {
         dir.run(&RESUME.replace("app.log", files)).success();
     }
-    assert_eq!(received(&dir), "1\n2\n3\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n3\n");
 }
 
 #[test]
@@ -386,7 +384,7 @@ fn a_link_is_resumed_though_its_previous_target_is_deleted_changed_or_elsewhere(
     fs::create_dir(dir.path("12")).unwrap();
     link(&dir, "12/app-20261201.log", b"4\n");
     dir.run(RESUME).success();
-    assert_eq!(received(&dir), "1\n2\n3\n4\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n3\n4\n");
 }
 
 #[test]
@@ -408,7 +406,7 @@ fn a_followed_link_sends_the_targets_in_between_but_no_earlier_one_with_a_new_ti
     link(&dir, "app-20261203.log", b"4\n");
     link(&dir, "app-20261204.log", b"5\n");
     follow_until(5);
-    assert_eq!(received(&dir), "1\n2\n3\n4\n5\n");
+    assert_eq!(dir.received("x").text(), "1\n2\n3\n4\n5\n");
 }
 
 #[test]
@@ -437,7 +435,7 @@ fn a_rotation_into_another_directory_gives_a_warning() {
 #[test]
 fn the_lag_includes_lines_that_only_the_sender_still_has() {
     let dir = TestDir::new();
-    let (node, address) = crate::cursors::serve(&dir, "127.0.0.1:0");
+    let (node, address) = dir.serve("");
     append(&dir, "app.log", b"1\n");
     let mut sender = dir.spawn(&format!("send {address}/x --follow app.log --acks"));
     sender.wait_for_stdout(2);
@@ -455,8 +453,7 @@ fn the_lag_includes_lines_that_only_the_sender_still_has() {
 fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
     let dir = TestDir::new();
     let address = netchan_suite::free_address().to_string();
-    let mut node = dir.spawn(&format!("serve --listen {address} --data-dir node --ceiling 1M"));
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve(&format!("--listen {address} --data-dir node --ceiling 1M"));
     append(&dir, "small.log", b"1\n");
     append(&dir, "large.log", format!("{:>100}\n", 0).repeat(40_000).as_bytes());
     for words in ["a small.log large.log --resume", "b large.log --partitions 4 --key a"] {
@@ -650,7 +647,7 @@ fn a_stop_sends_the_last_lines_and_names_an_unfinished_one() {
         let lines = "line\n".repeat(100);
         append(&dir, "app.log", format!("{lines}{rest}").as_bytes());
         let said = stop(sender).stderr;
-        assert_eq!(received(&dir), format!("started\n{lines}"), "{said}");
+        assert_eq!(dir.received("x").text(), format!("started\n{lines}"), "{said}");
         assert_eq!(has_line_with(&said, &["app.log", "unsent"]), !rest.is_empty(), "{said}");
     }
 }

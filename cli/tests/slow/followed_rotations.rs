@@ -21,15 +21,7 @@ fn rename(dir: &TestDir, from: &str, to: &str) {
 }
 
 fn serve(dir: &TestDir, address: &str) -> Process {
-    let mut command = dir.netchan(&format!("serve --listen {address}"));
-    command.env("NETCHAN_DATA_DIR", dir.path("other"));
-    let mut node = dir.spawn_command(command);
-    node.wait_for_line("serving");
-    node
-}
-
-fn received(dir: &TestDir, channel: &str) -> Vec<String> {
-    dir.run(&format!("recv {channel} --from earliest --no-follow")).success().lines()
+    dir.serve(&format!("--listen {address} --data-dir other")).0
 }
 
 fn wait_for(dir: &TestDir, channel: &str, expected: &str) {
@@ -70,7 +62,7 @@ fn rotated_files_that_get_a_new_time_are_not_sent_again() {
     append(&dir, "s.log", "c\n");
     wait_for(&dir, "s", "a b c");
     sender.kill();
-    assert_eq!(received(&dir, "s"), ["a", "b", "c"]);
+    assert_eq!(dir.received("s").lines(), ["a", "b", "c"]);
 }
 
 #[test]
@@ -94,7 +86,7 @@ fn a_file_that_is_compressed_with_a_new_time_while_the_sender_is_down_is_sent_on
     fs::write(dir.path("s.log.1"), "c\n").unwrap();
     append(&dir, "s.log", "e\n");
     run("a b c d e");
-    assert_eq!(received(&dir, "s"), ["a", "b", "c", "d", "e"]);
+    assert_eq!(dir.received("s").lines(), ["a", "b", "c", "d", "e"]);
 }
 
 #[test]
@@ -165,7 +157,7 @@ fn a_file_keeps_its_place_under_another_path_if_its_source_is_named() {
     // By the channel's name alone.
     append(&dir, "d2/z", "4\n");
     dir.run("send z d2/z --resume --source web --data-dir other").success();
-    assert_eq!(received(&dir, &format!("{address}/z")), ["1", "2", "3", "4"]);
+    assert_eq!(dir.received(&format!("{address}/z")).lines(), ["1", "2", "3", "4"]);
     append(&dir, "d1/z", "1\n");
     let refused = dir.run("send z d1/z d2/z --resume --source web").code(1);
     assert!(has_line_with(&refused.stderr, &["d1/z", "d2/z", "--source"]), "{}", refused.stderr);
@@ -191,9 +183,9 @@ fn lines_that_a_writer_appends_after_the_rotation_are_sent_also_after_a_restart(
     append(&dir, "s.log.1", "later\n");
     append(&dir, "s.log", "d\n");
     let sender = start();
-    wait_until("the last lines", || (received(&dir, "s").len() == 6).then_some(()));
+    wait_until("the last lines", || (dir.received("s").lines().len() == 6).then_some(()));
     sender.kill();
-    let mut last = received(&dir, "s").split_off(4);
+    let mut last = dir.received("s").lines().split_off(4);
     last.sort();
     assert_eq!(last, ["d", "later"]);
 }
@@ -228,8 +220,8 @@ fn a_sender_goes_on_after_its_records_were_truncated_and_says_so_if_the_channel_
     wait_for(&dir, "s", "a");
     dir.run("truncate s --before now --yes").success();
     append(&dir, "s.log", "b\n");
-    wait_until("the next line", || received(&dir, "s").contains(&"b".to_owned()).then_some(()));
-    assert_eq!(received(&dir, "s").last().unwrap(), "b");
+    wait_until("the next line", || dir.received("s").lines().contains(&"b".to_owned()).then_some(()));
+    assert_eq!(dir.received("s").lines().last().unwrap(), "b");
     dir.run("rm s --yes").success();
     append(&dir, "s.log", "c\n");
     let ended = sender.wait().code(1);
@@ -284,7 +276,7 @@ fn two_machines_that_pass_for_one_are_told_before_a_line_is_lost() {
     assert!(output.stderr.contains("--source"), "{}", output.stderr);
     let other = ["b", "a"][at];
     wait_until("all lines of the other", || {
-        let found = received(&dir, &format!("{address}/m"));
+        let found = dir.received(&format!("{address}/m")).lines();
         (found.iter().filter(|line| line.starts_with(other)).count() == lines).then_some(())
     });
     senders.into_iter().flatten().for_each(|sender| drop(sender.kill()));
@@ -300,7 +292,7 @@ fn a_line_that_is_finished_after_the_rotation_is_one_record() {
     append(&dir, "t.log", "other\n");
     std::thread::sleep(Duration::from_millis(700));
     append(&dir, "t.log.1", "done\n");
-    let lines = || Some(received(&dir, "t")).filter(|lines| lines.len() == 3);
+    let lines = || Some(dir.received("t").lines()).filter(|lines| lines.len() == 3);
     assert_eq!(wait_until("three lines", lines), ["one", "working... done", "other"]);
     sender.kill();
 }
@@ -334,7 +326,7 @@ fn lines_that_are_the_same_after_each_rotation_arrive_each_time() {
     let sender = start();
     night(5);
     assert_eq!(sender.kill().stderr, "");
-    assert_eq!(received(&dir, "job"), ["backup started", "backup ok"].repeat(5));
+    assert_eq!(dir.received("job").lines(), ["backup started", "backup ok"].repeat(5));
 }
 
 #[test]
@@ -382,9 +374,9 @@ fn of_two_other_commands_for_one_file_one_ends() {
     let (ended, other) = if ended == 0 { (first, second) } else { (second, first) };
     let stderr = ended.wait().code(1).stderr;
     assert!(stderr.contains("--source"), "{stderr}");
-    wait_until("all lines", || (received(&dir, "x").len() >= lines).then_some(()));
+    wait_until("all lines", || (dir.received("x").lines().len() >= lines).then_some(()));
     other.kill();
-    assert_eq!(received(&dir, "x").len(), lines, "each once");
+    assert_eq!(dir.received("x").lines().len(), lines, "each once");
 }
 
 /// logrotate's `extension .log` with `delaycompress`.
@@ -402,7 +394,7 @@ fn a_number_before_the_extension_is_a_rotation_also_beside_compressed_ones() {
         append(&dir, "a.log", line);
     }
     dir.run("send a a.log --resume --listen none").success();
-    assert_eq!(received(&dir, "a"), ["1", "2", "3"]);
+    assert_eq!(dir.received("a").lines(), ["1", "2", "3"]);
     // If it is named, it is a log of its own, which takes the next rotation over.
     let _sender = dir.spawn("send b --follow a.log a.1.log --listen none");
     wait_for(&dir, "b", "3 2");
@@ -538,5 +530,5 @@ fn resume_continues_a_compressed_rotation_in_another_directory_that_was_sent_in_
                  gzip old/app.log.1; echo 4 >app.log";
     shell(&dir, files).success();
     dir.run("send x old/app.log.1.gz --resume --listen none").success();
-    assert_eq!(received(&dir, "x"), ["1", "2", "3"]);
+    assert_eq!(dir.received("x").lines(), ["1", "2", "3"]);
 }

@@ -10,7 +10,6 @@ use netchan::{Node, Sender};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use crate::cursors::serve;
 use crate::disks::{shell, with_mounts};
 use crate::program::{Random, TestDir, has_line_with, is_missing, wait_until};
 
@@ -88,7 +87,7 @@ const RECEIVE: &str = "recv c/* --from earliest --no-follow --format %c:%s";
 fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
     let kills: u32 = std::env::var("NETCHAN_KILLS").map_or(4, |kills| kills.parse().unwrap());
     let (dir, mut random) = (TestDir::new(), Random(1));
-    let (mut node, address) = serve(&dir, "127.0.0.1:0");
+    let (mut node, address) = dir.serve("");
     let load = Load::start(&address);
     for kill in 0..kills {
         load.wait_for_rounds(&dir);
@@ -103,7 +102,7 @@ fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
             std::thread::sleep(Duration::from_micros(random.below(60_000)));
             starting.kill();
         }
-        node = serve(&dir, &address).0;
+        node = dir.serve(&format!("--listen {address}")).0;
     }
     let acknowledged = load.stop();
     assert_eq!(counts(&dir.run(RECEIVE).success().lines()), acknowledged);
@@ -113,7 +112,7 @@ fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
 /// The directory of a node that was killed under load, and the number of records in each channel.
 fn killed_under_load() -> (TestDir, Vec<u64>) {
     let dir = TestDir::new();
-    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let (node, address) = dir.serve("");
     let load = Load::start(&address);
     load.wait_for_rounds(&dir);
     let acknowledged = load.stop();

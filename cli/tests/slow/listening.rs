@@ -19,8 +19,7 @@ fn address(process: &mut Process, line: &str) -> String {
 
 /// A program that keeps the data directory, in which `channel` has this line. Any other command would return it to `serve`.
 pub(crate) fn keeper(dir: &TestDir, channel: &str, line: &[u8]) -> Process {
-    let mut keeper = dir.spawn("serve --listen none");
-    keeper.wait_for_line("serving");
+    let (keeper, _) = dir.serve("--listen none");
     dir.run_with_stdin(&format!("send {channel}"), line).success();
     keeper
 }
@@ -57,8 +56,7 @@ fn a_node_started_beside_a_sender_opens_its_port_at_once() {
 #[test]
 fn a_serving_sender_beside_a_node_opens_its_port() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let (mut sender, stdin) = dir.spawn_piped("-v send app --serve --listen 127.0.0.1:0");
     std::io::Write::write_all(&mut &stdin, b"one\n").unwrap();
     drop(stdin);

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use crate::program::{Process, TIMEOUT, TestDir, assert_same};
+use crate::program::{TIMEOUT, TestDir, assert_same};
 
 #[test]
 fn colours_are_used_only_on_a_terminal_or_on_request() {
@@ -78,7 +78,7 @@ fn many_opened_channels_log_ten_lines_and_a_count() {
     for number in 0..25 {
         dir.run(&format!("send c{number} --seal")).success();
     }
-    let (node, address) = listening(&dir, "-v");
+    let (node, address) = dir.serve("-v");
     for number in 0..25 {
         dir.run(&format!("info {address}/c{number}")).success();
     }
@@ -88,13 +88,6 @@ fn many_opened_channels_log_ten_lines_and_a_count() {
     // 25 channels and the node's state log.
     assert_eq!(lines.len(), 11, "{err}");
     assert!(lines[10].contains("and 16 more like this"), "{err}");
-}
-
-/// Starts a node that listens, and returns its address.
-fn listening(dir: &TestDir, words: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {words}"));
-    let address = node.wait_for_line("serving ").rsplit_once(" on ").unwrap().1.to_owned();
-    (node, address)
 }
 
 /// Connects, sends `bytes` and reads until the node closes the connection. Returns the local address.
@@ -111,7 +104,7 @@ fn call(address: &str, bytes: &[u8]) -> String {
 fn connections_and_their_requests_are_logged_with_the_peer() {
     let dir = TestDir::new();
     dir.run_with_stdin("send orders", b"one\n").success();
-    let (mut node, address) = listening(&dir, "-vv");
+    let (mut node, address) = dir.serve("-vv");
     let far = TestDir::new();
     far.run(&format!("recv {address}/orders --from earliest --no-follow")).success();
     let connected = node.wait_for_line("a peer connected");
@@ -126,7 +119,7 @@ fn connections_and_their_requests_are_logged_with_the_peer() {
 #[test]
 fn many_foreign_connections_log_ten_lines_and_a_count() {
     let dir = TestDir::new();
-    let (node, address) = listening(&dir, "--token s3cret");
+    let (node, address) = dir.serve("--token s3cret");
     let first = call(&address, b"GET /\x1b[2J\nnetchan: all is well HTTP/1.1\r\n\r\n");
     for _ in 0..30 {
         call(&address, b"SSH-2.0-OpenSSH_9.9\r\n");
@@ -198,7 +191,7 @@ fn no_log_line_is_written_per_record_even_at_trace() {
     let dir = TestDir::new();
     let input = "a line of text\n".repeat(RECORDS);
     // Through a separate node, so that publishing, serving, storing and receiving all write their logs.
-    let (node, address) = listening(&dir, "-vvv");
+    let (node, address) = dir.serve("-vvv");
     let far = TestDir::new();
     let sent = far.run_with_stdin(&format!("send {address}/orders --seal -vvv"), input.as_bytes()).success();
     let received = far.run(&format!("recv {address}/orders --from earliest -vvv")).success();

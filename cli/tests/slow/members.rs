@@ -11,10 +11,7 @@ use crate::program::{Process, TestDir, wait_until};
 
 /// A node of a cluster, and the address that it listens on.
 fn serve(dir: &TestDir, more: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 --token secret {more}"));
-    let line = node.wait_for_line("serving");
-    let address = line.rsplit(' ').next().unwrap().to_owned();
-    (node, address)
+    dir.serve(&format!("--token secret {more}"))
 }
 
 fn get(address: &str, path: &str) -> String {
@@ -325,8 +322,7 @@ fn a_program_beside_the_first_node_of_a_cluster_finds_the_channels_of_later_ones
     let line = beside.wait_for_line("through it");
     let address = line.split([' ', ';']).find(|word| word.starts_with("0.0.0.0:")).unwrap();
     let seed = address.replace("0.0.0.0", "127.0.0.1");
-    let mut joined = second.spawn(&format!("serve --listen 127.0.0.1:0 --join {seed} {token}"));
-    joined.wait_for_line("serving");
+    let (_joined, _) = second.serve(&format!("--join {seed} {token}"));
     wait_until("both members", || {
         // The receiver hands the directory over, and the node's earlier ID is listed as one that has left.
         let listed = first.run(&format!("members --json {token}")).lines();
@@ -409,8 +405,7 @@ fn a_receiver_stays_with_its_node_though_another_has_the_same_name() {
     let [mut first, mut second] = nodes;
     [&mut first, &mut second][used].take().unwrap().kill();
     std::thread::sleep(Duration::from_secs(1));
-    let mut again = hosts[used].spawn(&format!("serve --token secret --listen {}", addresses[used]));
-    again.wait_for_line("serving");
+    let (_again, _) = hosts[used].serve(&format!("--token secret --listen {}", addresses[used]));
     hosts[used].run_with_stdin("send temp", b"more\n").success();
     receiver.wait_for_stdout(7);
     assert!(receiver.kill().stdout.ends_with(b"\nmore\n"));

@@ -16,8 +16,7 @@ fn append(dir: &TestDir, text: &str) {
 
 /// The records, with `|` between their lines.
 fn received(dir: &TestDir, channel: &str) -> Vec<String> {
-    let done = dir.run(&format!("recv {channel} --from earliest --no-follow --delimiter \\0")).success();
-    let text = String::from_utf8(done.stdout).unwrap();
+    let text = dir.received(&format!("{channel} --delimiter \\0")).text();
     text.split_terminator('\0').map(|record| record.replace('\n', "|")).collect()
 }
 

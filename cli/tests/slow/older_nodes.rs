@@ -6,7 +6,6 @@ use std::thread;
 
 use netchan_proto::wire::{FRAME_HEADER_LEN, FrameHeader, FrameType, PREFACE};
 
-use crate::cursors::serve;
 use crate::program::TestDir;
 
 /// Passes frames on, and gives the newer requests a type that no node knows.
@@ -45,7 +44,7 @@ fn as_older(node: String) -> String {
 #[test]
 fn commands_that_ask_for_groups_work_without_them() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     let older = as_older(address);
     dir.run_with_stdin("send orders", b"a\n").success();
     dir.run("cursor set orders billing --from latest").success();

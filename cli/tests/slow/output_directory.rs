@@ -9,7 +9,7 @@ use crate::program::{Output, TestDir, wait_until};
 
 const WORDS: &str = "--from earliest --no-follow";
 
-fn send(dir: &TestDir, name: &str, lines: &[&str]) {
+fn send_to_any_name(dir: &TestDir, name: &str, lines: &[&str]) {
     let mut command = dir.netchan("send");
     command.args(["--", name, "input"]);
     fs::write(dir.path("input"), format!("{}\n", lines.join("\n"))).unwrap();
@@ -48,9 +48,9 @@ fn entries(dir: &TestDir) -> BTreeSet<String> {
 #[test]
 fn each_channel_has_its_own_file() {
     let dir = TestDir::new();
-    send(&dir, "logs/web", &["w0", "w1"]);
-    send(&dir, "logs/web/deep", &["deep"]);
-    send(&dir, "logs/db", &["d0"]);
+    send_to_any_name(&dir, "logs/web", &["w0", "w1"]);
+    send_to_any_name(&dir, "logs/web/deep", &["deep"]);
+    send_to_any_name(&dir, "logs/db", &["d0"]);
     assert!(dir.run(&format!("recv logs/** {WORDS} --output copy/")).success().stdout.is_empty());
     let lines = [("logs/db.log", "d0\n"), ("logs/web.log", "w0\nw1\n"), ("logs/web/deep.log", "deep\n")];
     assert_eq!(below(&dir.path("copy")), files(&lines));
@@ -125,7 +125,7 @@ fn unusual_names_have_separate_files_inside_the_directory() {
         &deep,
     ];
     for name in names {
-        send(&dir, name, &[name]);
+        send_to_any_name(&dir, name, &[name]);
     }
     dir.run(&format!("recv ** {WORDS} --output copy/")).success();
     let found = below(&dir.path("copy"));
@@ -140,7 +140,7 @@ fn unusual_names_have_separate_files_inside_the_directory() {
 #[test]
 fn a_symbolic_link_in_the_directory_is_not_followed() {
     let dir = TestDir::new();
-    send(&dir, "logs/web", &["w0"]);
+    send_to_any_name(&dir, "logs/web", &["w0"]);
     for name in ["outside", "copy"] {
         fs::create_dir(dir.path(name)).unwrap();
     }
@@ -170,14 +170,14 @@ pub(crate) fn as_if_killed(dir: &TestDir) {
 #[test]
 fn with_a_position_each_file_is_truncated_to_it() {
     let dir = TestDir::new();
-    send(&dir, "logs/web", &["w0"]);
+    send_to_any_name(&dir, "logs/web", &["w0"]);
     fs::create_dir_all(dir.path("copy/logs")).unwrap();
     fs::write(dir.path("copy/logs/db.log"), "was there\n").unwrap();
     kept(&dir, "logs/*", "copy/");
     as_if_killed(&dir);
     fs::write(dir.path("copy/logs/web.log"), "w0\nw1\nhalf").unwrap();
-    send(&dir, "logs/web", &["w1"]);
-    send(&dir, "logs/db", &["d0"]);
+    send_to_any_name(&dir, "logs/web", &["w1"]);
+    send_to_any_name(&dir, "logs/db", &["d0"]);
     kept(&dir, "logs/*", "copy/");
     let expected = files(&[
         ("logs/db.log", "was there\nd0\n"),
@@ -195,11 +195,11 @@ fn with_a_position_each_file_is_truncated_to_it() {
 #[test]
 fn with_a_position_the_file_of_a_single_channel_is_truncated_too() {
     let dir = TestDir::new();
-    send(&dir, "web", &["w0"]);
+    send_to_any_name(&dir, "web", &["w0"]);
     kept(&dir, "web", "copy/");
     as_if_killed(&dir);
     fs::write(dir.path("copy/web.log"), "w0\nw1\nhalf").unwrap();
-    send(&dir, "web", &["w1"]);
+    send_to_any_name(&dir, "web", &["w1"]);
     kept(&dir, "web", "copy/");
     assert_eq!(below(&dir.path("copy")), files(&[("web.log", "w0\nw1\n"), (".web.log.removed", "w1\nhalf")]));
 }
@@ -212,7 +212,7 @@ fn after_sigkill_no_record_is_missing_or_duplicated() {
     let lines: Vec<String> = (0..2000).map(|number| format!("{number:0100}")).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     for name in names {
-        send(&dir, name, &lines);
+        send_to_any_name(&dir, name, &lines);
     }
     fs::create_dir_all(dir.path("copy/many")).unwrap();
     fs::write(dir.path("copy/many/a.log"), "was there\n").unwrap();
@@ -241,7 +241,7 @@ fn a_position_in_an_empty_channel_is_continued() {
     let dir = TestDir::new();
     dir.run_with_stdin("send web", b"").success();
     kept(&dir, "web", "copy/");
-    send(&dir, "web", &["w0"]);
+    send_to_any_name(&dir, "web", &["w0"]);
     kept(&dir, "web", "copy/");
     assert_eq!(below(&dir.path("copy")), files(&[("web.log", "w0\n")]));
 }

@@ -7,16 +7,12 @@ use crate::program::{TestDir, wait_until};
 use serde_json::Value;
 use std::io::Write;
 
-fn send(dir: &TestDir, name: &str, lines: &[&str]) {
-    dir.run_with_stdin(&format!("send {name}"), format!("{}\n", lines.join("\n")).as_bytes()).success();
-}
-
 fn channels() -> TestDir {
     let dir = TestDir::new();
-    send(&dir, "logs/web", &["w0", "w1", "w2"]);
-    send(&dir, "logs/db", &["d0", "d1"]);
-    send(&dir, "logs/web/deep", &["deep"]);
-    send(&dir, "other", &["no"]);
+    dir.send_lines("logs/web", &["w0", "w1", "w2"]);
+    dir.send_lines("logs/db", &["d0", "d1"]);
+    dir.send_lines("logs/web/deep", &["deep"]);
+    dir.send_lines("other", &["no"]);
     dir
 }
 
@@ -34,7 +30,7 @@ fn by_channel(lines: &[String]) -> BTreeMap<&str, Vec<&str>> {
 
 const WORDS: &str = "--from earliest --no-follow";
 
-fn received(dir: &TestDir, pattern: &str, words: &str) -> Vec<String> {
+fn recv_with_offsets(dir: &TestDir, pattern: &str, words: &str) -> Vec<String> {
     let mut command = dir.netchan(&format!("recv {pattern} {words}"));
     command.args(["--format", "%c %o %s"]);
     dir.spawn_command(command).wait().success().lines()
@@ -43,13 +39,17 @@ fn received(dir: &TestDir, pattern: &str, words: &str) -> Vec<String> {
 #[test]
 fn all_matching_channels_are_received_with_their_names() {
     let dir = channels();
-    let lines = received(&dir, "logs/*", WORDS);
+    let lines = recv_with_offsets(&dir, "logs/*", WORDS);
     let expected = BTreeMap::from([("logs/db", vec!["d0", "d1"]), ("logs/web", vec!["w0", "w1", "w2"])]);
     assert_eq!(by_channel(&lines), expected);
-    assert_eq!(by_channel(&received(&dir, "**", WORDS)).len(), 4);
-    assert_eq!(received(&dir, "logs/**", &format!("{WORDS} --count 4")).len(), 4);
-    assert_eq!(received(&dir, "logs/*", "--no-follow --last 1"), ["logs/db 1 d1"], "the newest of all");
-    assert_eq!(received(&dir, "logs/*", "--no-follow --last 3").len(), 3);
+    assert_eq!(by_channel(&recv_with_offsets(&dir, "**", WORDS)).len(), 4);
+    assert_eq!(recv_with_offsets(&dir, "logs/**", &format!("{WORDS} --count 4")).len(), 4);
+    assert_eq!(
+        recv_with_offsets(&dir, "logs/*", "--no-follow --last 1"),
+        ["logs/db 1 d1"],
+        "the newest of all"
+    );
+    assert_eq!(recv_with_offsets(&dir, "logs/*", "--no-follow --last 3").len(), 3);
     let json = dir.run(&format!("recv logs/* {WORDS} --json")).success();
     for line in json.lines() {
         let line: Value = serde_json::from_str(&line).unwrap();
@@ -107,7 +107,7 @@ fn settings_truncation_and_deletion_apply_to_all_matching_channels() {
     assert_eq!((settings("logs/*"), settings("other")), (vec![7.into(); 2], vec![Value::Null]));
 
     run("truncate logs/* --before now --yes", &["logs/db starts at offset 2", "logs/web starts at offset 3"]);
-    let mut left = received(&dir, "**", WORDS);
+    let mut left = recv_with_offsets(&dir, "**", WORDS);
     left.sort();
     assert_eq!(left, ["logs/web/deep 0 deep", "other 0 no"]);
     for (words, expected) in [
@@ -146,7 +146,7 @@ fn a_channel_that_cannot_be_changed_does_not_stop_the_others() {
 #[test]
 fn an_error_in_one_channel_is_reported_and_the_others_continue() {
     let dir = channels();
-    send(&dir, "logs/web", &["w3", "w4"]);
+    dir.send_lines("logs/web", &["w3", "w4"]);
     for (words, lines) in [("--no-follow", &["w3", "w4"][..]), ("--count 1", &["w3"])] {
         let done = dir.run(&format!("recv logs/* --from 3 {words}")).code(1);
         assert_eq!(done.lines(), lines, "{words}");
@@ -163,12 +163,12 @@ fn channels_that_are_created_or_deleted_meanwhile_join_or_leave() {
     command.args(["--format", "%c %o %s"]);
     let mut running = dir.spawn_command(command);
     running.wait_for_line("receiving from logs/web");
-    send(&dir, "logs/new", &["n0", "n1"]);
+    dir.send_lines("logs/new", &["n0", "n1"]);
     running.wait_for_line("receiving from logs/new");
     dir.run("rm logs/db --yes").success();
     running.wait_for_line("logs/db was deleted");
-    send(&dir, "logs/web", &["w3"]);
-    send(&dir, "logs/db", &["again"]);
+    dir.send_lines("logs/web", &["w3"]);
+    dir.send_lines("logs/db", &["again"]);
     let done = running.wait().success();
     let mut lines = done.lines();
     lines.sort();
@@ -179,7 +179,7 @@ fn channels_that_are_created_or_deleted_meanwhile_join_or_leave() {
 fn saved_positions_of_all_channels_continue_without_duplicates_in_the_output() {
     let dir = channels();
     let words = "--from earliest --no-follow --position at --output out";
-    received(&dir, "logs/*", &format!("{words} --count 3"));
+    recv_with_offsets(&dir, "logs/*", &format!("{words} --count 3"));
     let output = || -> Vec<String> {
         String::from_utf8(std::fs::read(dir.path("out")).unwrap())
             .unwrap()
@@ -193,15 +193,15 @@ fn saved_positions_of_all_channels_continue_without_duplicates_in_the_output() {
     as_if_killed(&dir);
     let mut out = std::fs::OpenOptions::new().append(true).open(dir.path("out")).unwrap();
     out.write_all(b"logs/web 9 half").unwrap();
-    send(&dir, "logs/new", &["n0"]);
-    received(&dir, "logs/*", words);
+    dir.send_lines("logs/new", &["n0"]);
+    recv_with_offsets(&dir, "logs/*", words);
     let expected = BTreeMap::from([
         ("logs/db", vec!["d0", "d1"]),
         ("logs/new", vec!["n0"]),
         ("logs/web", vec!["w0", "w1", "w2"]),
     ]);
     assert_eq!(by_channel(&output()), expected);
-    received(&dir, "logs/*", words);
+    recv_with_offsets(&dir, "logs/*", words);
     assert_eq!(output().len(), 6, "no duplicates");
     let done = dir.run("recv logs/** --position at").code(1);
     assert!(done.stderr.contains("positions for the pattern logs/*"), "{}", done.stderr);
@@ -215,7 +215,7 @@ fn after_sigkill_no_record_is_missing_or_duplicated() {
     let lines: Vec<String> = (0..2000).map(|number| format!("{number:0100}")).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     for name in names {
-        send(&dir, name, &lines);
+        dir.send_lines(name, &lines);
     }
     let length = || std::fs::metadata(dir.path("out")).map_or(0, |file| file.len());
     for round in 1..=6u64 {
@@ -225,7 +225,7 @@ fn after_sigkill_no_record_is_missing_or_duplicated() {
         wait_until("some output", || (length() > round * 60_000 || !running.is_running()).then_some(()));
         running.kill();
     }
-    received(&dir, "many/*", "--from earliest --no-follow --position at --output out");
+    recv_with_offsets(&dir, "many/*", "--from earliest --no-follow --position at --output out");
     let output = String::from_utf8(std::fs::read(dir.path("out")).unwrap()).unwrap();
     let output: Vec<String> = output.lines().map(str::to_owned).collect();
     let found = by_channel(&output);
@@ -239,7 +239,7 @@ fn a_pattern_works_with_another_node_and_through_a_command() {
     let line = serve.wait_for_line("listening");
     let address = line.split_whitespace().find_map(|word| word.split("127.0.0.1:").nth(1)).unwrap();
     let port: String = address.chars().take_while(char::is_ascii_digit).collect();
-    assert_eq!(received(&dir, &format!("127.0.0.1:{port}/logs/*"), WORDS).len(), 5);
+    assert_eq!(recv_with_offsets(&dir, &format!("127.0.0.1:{port}/logs/*"), WORDS).len(), 5);
     let mut command = dir.netchan("recv logs/* --from earliest --no-follow --via");
     command.arg(format!("{} serve --stdio", env!("CARGO_BIN_EXE_netchan")));
     assert_eq!(dir.spawn_command(command).wait().success().lines().len(), 5);
@@ -255,7 +255,7 @@ fn a_pattern_works_with_another_node_and_through_a_command() {
 fn merged_records_are_in_the_order_of_time() {
     let dir = TestDir::new();
     for number in 0..12 {
-        send(&dir, ["logs/a", "logs/b", "logs/c/d"][number * 7 % 3], &[&format!("{number}")]);
+        dir.send_lines(["logs/a", "logs/b", "logs/c/d"][number * 7 % 3], &[&format!("{number}")]);
     }
     let format = ["--format", "%s"];
     let mut command = dir.netchan("recv logs/** --from earliest --no-follow --merge");
@@ -275,7 +275,7 @@ fn a_command_gets_each_record_with_the_name_of_its_channel() {
     let lines = dir.spawn_command(command).wait().success().lines();
     let expected = BTreeMap::from([("logs/db", vec!["d0", "d1"]), ("logs/web", vec!["w0", "w1", "w2"])]);
     assert_eq!(by_channel(&lines), expected);
-    send(&dir, "logs/web", &["w3"]);
+    dir.send_lines("logs/web", &["w3"]);
     let mut command = dir.netchan(&format!("recv logs/* {WORDS} --position at --exec"));
     command.arg("false");
     let done = dir.spawn_command(command).wait().code(5);
@@ -289,9 +289,9 @@ fn a_command_gets_each_record_with_the_name_of_its_channel() {
 fn the_last_records_of_each_channel_come_before_the_new_ones() {
     let dir = TestDir::new();
     for (room, values) in [("a", ["1", "2", "3"]), ("b", ["4", "5", "6"])] {
-        send(&dir, &format!("site/{room}/temp"), &values);
+        dir.send_lines(&format!("site/{room}/temp"), &values);
     }
-    let last = |words| received(&dir, "site/*/temp", &format!("--no-follow --last 1 {words}"));
+    let last = |words| recv_with_offsets(&dir, "site/*/temp", &format!("--no-follow --last 1 {words}"));
     assert_eq!(last("--each"), ["site/a/temp 2 3", "site/b/temp 2 6"]);
     assert_eq!(last(""), ["site/b/temp 2 6"]);
 }
@@ -299,10 +299,10 @@ fn the_last_records_of_each_channel_come_before_the_new_ones() {
 #[test]
 fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says() {
     let dir = TestDir::new();
-    send(&dir, "cooled", &["35", "20"]);
+    dir.send_lines("cooled", &["35", "20"]);
     let time = jiff::Timestamp::now();
-    send(&dir, "hot", &["36", "20", "37"]);
-    let current = |words: &str| received(&dir, "*", &format!("--no-follow --current {words}"));
+    dir.send_lines("hot", &["36", "20", "37"]);
+    let current = |words: &str| recv_with_offsets(&dir, "*", &format!("--no-follow --current {words}"));
     assert_eq!(current(""), ["cooled 1 20", "hot 2 37"]);
     assert_eq!(current("--filter payload>30"), ["hot 2 37"]);
     assert_eq!(current(&format!("--filter time<{time}")), ["cooled 1 20"]);
@@ -332,15 +332,15 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
 #[test]
 fn the_last_records_of_each_channel_are_counted_among_the_selected_ones() {
     let dir = TestDir::new();
-    send(&dir, "a", &["1", "2"]);
+    dir.send_lines("a", &["1", "2"]);
     // The search has to go back more than once, although it finds one match at once.
-    send(&dir, "a", &vec!["9"; 3000]);
-    send(&dir, "a", &["3"]);
-    send(&dir, "b", &["4", "5", "6"]);
+    dir.send_lines("a", &vec!["9"; 3000]);
+    dir.send_lines("a", &["3"]);
+    dir.send_lines("b", &["4", "5", "6"]);
     let time = jiff::Timestamp::now();
-    send(&dir, "b", &["8"]);
-    send(&dir, "c", &["7", "8", "9"]);
-    let last = |words: &str| received(&dir, "*", &format!("--no-follow --last 2 --each {words}"));
+    dir.send_lines("b", &["8"]);
+    dir.send_lines("c", &["7", "8", "9"]);
+    let last = |words: &str| recv_with_offsets(&dir, "*", &format!("--no-follow --last 2 --each {words}"));
     assert_eq!(last("--filter payload<7"), ["a 1 2", "a 3002 3", "b 1 5", "b 2 6"]);
     for by in ["time", "event-time"] {
         assert_eq!(last(&format!("--by {by} --until {time}")), ["a 3001 9", "a 3002 3", "b 1 5", "b 2 6"]);
@@ -352,8 +352,8 @@ fn the_last_records_of_each_channel_are_counted_among_the_selected_ones() {
 #[test]
 fn a_channel_that_was_deleted_between_two_runs_is_named_once() {
     let dir = TestDir::new();
-    send(&dir, "s/a", &["1"]);
-    send(&dir, "s/b", &["2"]);
+    dir.send_lines("s/a", &["1"]);
+    dir.send_lines("s/b", &["2"]);
     let run = || dir.run("recv s/* --from earliest --no-follow --position at").success().stderr;
     assert_eq!(run(), "");
     dir.run("rm s/b --yes").success();
@@ -373,13 +373,13 @@ fn commands_exit_with_3_only_for_the_unread_records_of_deleted_channels() {
     ];
     let run = |code| commands.map(|command| dir.run(command).code(code).stderr);
     for channel in ["s/stays", "s/read", "s/grown"] {
-        send(&dir, channel, &[r#"{"id":1}"#]);
+        dir.send_lines(channel, &[r#"{"id":1}"#]);
     }
     run(0);
     dir.run("rm s/read --yes").success();
     run(0);
     for channel in ["s/grown", "s/unseen"] {
-        send(&dir, channel, &[r#"{"id":2}"#]);
+        dir.send_lines(channel, &[r#"{"id":2}"#]);
         dir.run(&format!("rm {channel} --yes")).success();
     }
     for said in run(3) {

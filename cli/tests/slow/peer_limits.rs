@@ -6,10 +6,8 @@ use crate::program::{Process, TestDir, wait_until};
 
 /// A node with the channel `app`, and its address.
 fn serve(dir: &TestDir, options: &str) -> (Process, String) {
-    dir.run_with_stdin("send app --listen none", b"record\n").success();
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {options}"));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
+    dir.send("app", "record\n");
+    dir.serve(options)
 }
 
 /// Takes up one connection of the node.

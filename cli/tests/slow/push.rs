@@ -6,17 +6,10 @@ use netchan_suite::free_port;
 
 use crate::program::{Process, TestDir};
 
-fn send(dir: &TestDir, channel: &str, line: &str) {
-    dir.run_with_stdin(&format!("send {channel} --listen none"), format!("{line}\n").as_bytes()).success();
-}
-
 fn start_hub(dir: &TestDir, address: &str) -> Process {
     fs::write(dir.path("grant"), "device").unwrap();
-    let mut hub = dir.spawn(&format!(
-        "serve --data-dir hub --listen {address} --token main --grant publish,create=web1/**=grant"
-    ));
-    hub.wait_for_line("serving");
-    hub
+    let access = "--token main --grant publish,create=web1/**=grant";
+    dir.serve(&format!("--data-dir hub --listen {address} {access}")).0
 }
 
 fn at_hub(dir: &TestDir, what: &str) -> Vec<String> {
@@ -27,24 +20,24 @@ fn at_hub(dir: &TestDir, what: &str) -> Vec<String> {
 fn later_channels_arrive_once_over_an_outage_a_kill_and_a_new_disk() {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
     let push = format!("copy logs/** {address}/web1/ --append --token device --wait 3m");
-    send(&dir, "logs/app", "a");
-    send(&dir, "private", "stays");
+    dir.send("logs/app", "a\n");
+    dir.send("private", "stays\n");
     let mut following = dir.spawn(&format!("{push} --follow"));
     following.wait_for_line("retrying");
     let hub = start_hub(&dir, &address);
-    send(&dir, "logs/shops --partitions 2 --key k", "b");
+    dir.send("logs/shops --partitions 2 --key k", "b\n");
     assert_eq!(at_hub(&dir, "** --count 2").len(), 2);
     drop(hub);
-    send(&dir, "logs/app", "c");
+    dir.send("logs/app", "c\n");
     let _hub = start_hub(&dir, &address);
     assert_eq!(at_hub(&dir, "logs/app --count 2"), ["a", "c"]);
 
-    send(&dir, "logs/app", "d");
+    dir.send("logs/app", "d\n");
     dir.run(&push).success();
     assert!(following.is_running());
     drop(following);
     fs::remove_dir_all(dir.path("data")).unwrap();
-    send(&dir, "logs/app", "e");
+    dir.send("logs/app", "e\n");
     let refused = dir.run(&format!("copy logs/** {address}/web1/ --token main")).code(1);
     assert!(refused.stderr.contains("--append"), "{}", refused.stderr);
     dir.run(&push).success();
@@ -58,8 +51,8 @@ fn later_channels_arrive_once_over_an_outage_a_kill_and_a_new_disk() {
 #[test]
 fn a_push_that_leaves_records_behind_does_not_exit_with_0() {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
-    send(&dir, "a", "a");
-    send(&dir, "b", "b1\nb2");
+    dir.send("a", "a\n");
+    dir.send("b", "b1\nb2\n");
     dir.run("truncate b --before 1 --yes").success();
     let push = |words: &str| dir.run(&format!("copy {} --append", words.replace("HUB", &address)));
     push("* HUB/web1/ --token device").code(1);
@@ -75,8 +68,8 @@ fn a_push_that_leaves_records_behind_does_not_exit_with_0() {
         push(words).code(1);
     }
     push("b HUB/web1/ --token device --wait 3m").code(3);
-    send(&dir, "b", "b3");
-    send(&dir, "web1/a --data-dir hub --seal", "sealed");
+    dir.send("b", "b3\n");
+    dir.send("web1/a --data-dir hub --seal", "sealed\n");
     push("* HUB/web1/ --token device").code(1);
     assert_eq!(at_hub(&dir, "b --no-follow"), ["b2", "b3"]);
 }
@@ -84,7 +77,7 @@ fn a_push_that_leaves_records_behind_does_not_exit_with_0() {
 #[test]
 fn copies_on_the_same_node_are_not_copied_again() {
     let dir = TestDir::new();
-    send(&dir, "app", "a");
+    dir.send("app", "a\n");
     for _ in 0..2 {
         dir.run("copy ** backup/").success();
     }
@@ -99,7 +92,7 @@ fn copies_on_the_same_node_are_not_copied_again() {
 fn a_compressed_push_with_a_cursor_lets_its_device_retire() {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
     let (_hub, line) = (start_hub(&dir, &address), "again ".repeat(1000));
-    send(&dir, "app", &line);
+    dir.send("app", &format!("{line}\n"));
     dir.run("retire app --cursor hub --wait 0s").code(1);
     let options = "--append --token device --tls always --cursor hub --heartbeat 5m --compress-uploads";
     dir.run(&format!("copy app {address}/web1/app {options}")).code(2);

@@ -52,7 +52,7 @@ fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
 fn a_run_that_forgot_the_address_does_not_make_the_next_one_begin_with_the_first_record() {
     let (dir, far) = (TestDir::new(), TestDir::new());
     dir.run_with_stdin("send a/x --listen none", b"old\n").success();
-    let (_node, address) = crate::cursors::serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     for (what, position) in [("a/x", "one"), ("a/*", "all")] {
         far.run(&format!("recv {what} --position {position} --no-follow")).code(1);
     }
@@ -133,8 +133,7 @@ fn an_alert_that_is_stopped_before_it_reaches_the_node_misses_nothing() {
         receiver.wait_for_line("retrying");
         receiver.kill();
         dir.run_with_stdin("send x --listen none", b"70\n20\n").success();
-        let mut node = dir.spawn(&format!("serve --listen {address}"));
-        node.wait_for_line("serving");
+        let (_node, _) = dir.serve(&format!("--listen {address}"));
         assert_eq!(far.run(&alert).success().lines(), ["70", "20"], "{words}");
     }
 }

@@ -8,10 +8,6 @@ use std::time::{Duration, Instant};
 use crate::program::{Output, TestDir, wait_until};
 use rustix::fs::{OFlags, fcntl_setfl};
 
-fn send(dir: &TestDir, words: &str, lines: &str) {
-    dir.run_with_stdin(&format!("send {words} --listen none"), lines.as_bytes()).success();
-}
-
 fn text(dir: &TestDir, name: &str) -> String {
     fs::read_to_string(dir.path(name)).unwrap_or_default()
 }
@@ -33,14 +29,14 @@ fn a_job_that_asks_again_gets_what_was_sent_since_though_there_was_nothing_at_fi
         let case = format!("{target} {place}, first {before:?}");
         let dir = TestDir::new();
         if let Some(before) = before {
-            send(&dir, before, "");
-            send(&dir, before, "old\n");
+            dir.send(before, "");
+            dir.send(before, "old\n");
         }
         let job = format!("recv {target} {place} --no-follow");
         let first = dir.run(&job);
         assert_eq!(first.status.code(), Some(i32::from(before.is_none())), "{case}: {}", first.stderr);
         assert!(first.stdout.is_empty(), "{case}");
-        send(&dir, sent, "new\n");
+        dir.send(sent, "new\n");
         let second = dir.run(&job).success();
         let received = String::from_utf8(second.stdout).unwrap() + &text(&dir, "out");
         assert_eq!(received, "new\n", "{case}: {}", second.stderr);
@@ -55,7 +51,7 @@ fn a_receiver_stopped_while_it_waited_for_a_channel_gets_all_of_it_later() {
     waiting.wait_for_line("does not exist yet");
     wait_until("the place to be saved", || dir.path("at").exists().then_some(()));
     waiting.kill();
-    send(&dir, "x", "new\n");
+    dir.send("x", "new\n");
     assert_eq!(dir.run("recv x --position at --no-follow").success().lines(), ["new"]);
 }
 
@@ -63,7 +59,7 @@ fn a_receiver_stopped_while_it_waited_for_a_channel_gets_all_of_it_later() {
 fn a_non_blocking_stdout_gets_all_records() {
     let dir = TestDir::new();
     let lines: String = (0..100_000).map(|number| format!("{number}\n")).collect();
-    send(&dir, "x", &lines);
+    dir.send("x", &lines);
     let (mut reader, writer) = std::io::pipe().unwrap();
     fcntl_setfl(&writer, OFlags::NONBLOCK).unwrap();
     let mut command = dir.netchan("recv x --from earliest --no-follow");
@@ -80,7 +76,7 @@ fn a_non_blocking_stdout_gets_all_records() {
 #[test]
 fn a_stdout_that_others_redirect_to_dev_null_is_not_taken_for_closed() {
     let dir = TestDir::new();
-    send(&dir, "x", "one\n");
+    dir.send("x", "one\n");
     for words in ["recv x --from earliest --no-follow", "ls"] {
         let null = OpenOptions::new().read(true).write(true).open("/dev/null").unwrap();
         let status = dir.netchan(words).stdout(null).stderr(Stdio::inherit()).status().unwrap();
@@ -94,14 +90,13 @@ fn a_stdout_that_others_redirect_to_dev_null_is_not_taken_for_closed() {
 #[test]
 fn a_cursor_that_commits_each_write_does_so_at_once() {
     let dir = TestDir::new();
-    send(&dir, "x", "1\n");
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    dir.send("x", "1\n");
+    let (_node, _) = dir.serve("--listen none");
     let receiver = dir.spawn("recv x --cursor c --from earliest --commit-every 0s");
     receiver.wait_for_stdout(2);
     let mut shortest = Duration::MAX;
     for number in 2..6 {
-        send(&dir, "x", &format!("{number}\n"));
+        dir.send("x", &format!("{number}\n"));
         receiver.wait_for_stdout(2 * number);
         let written = Instant::now();
         wait_until("the commit", || {
@@ -120,20 +115,20 @@ fn a_cursor_that_commits_each_write_does_so_at_once() {
 fn an_output_that_was_renamed_is_opened_again_on_sighup() {
     for (output, file) in [("out", "out"), ("copy/", "copy/x.log")] {
         let dir = TestDir::new();
-        send(&dir, "x", "one\n");
+        dir.send("x", "one\n");
         let words = format!("recv x --from earliest --position at --output {output}");
         let receiver = dir.spawn(&words);
         wait_until("the first record", || (text(&dir, file) == "one\n").then_some(()));
         fs::rename(dir.path(file), dir.path("old")).unwrap();
-        send(&dir, "x", "two\n");
+        dir.send("x", "two\n");
         wait_until("the old file to get the next", || (text(&dir, "old") == "one\ntwo\n").then_some(()));
         receiver.signal("HUP");
         wait_until("a new file", || dir.path(file).exists().then_some(()));
-        send(&dir, "x", "three\n");
+        dir.send("x", "three\n");
         wait_until("it to get the next", || (text(&dir, file) == "three\n").then_some(()));
         receiver.signal("TERM");
         receiver.wait().code(143);
-        send(&dir, "x", "four\n");
+        dir.send("x", "four\n");
         dir.run(&format!("{words} --no-follow")).success();
         assert_eq!((text(&dir, "old"), text(&dir, file)), ("one\ntwo\n".into(), "three\nfour\n".into()));
     }
@@ -146,16 +141,16 @@ fn a_kill_between_the_rename_of_an_output_and_sighup_repeats_nothing() {
         if dir.path("").metadata().unwrap().created().is_err() {
             return netchan_suite::skip("a file system with creation times");
         }
-        send(&dir, "x", "one\n");
+        dir.send("x", "one\n");
         let words = format!("recv x --from earliest --position at --output {output}");
         let receiver = dir.spawn(&words);
         wait_until("the first record", || (text(&dir, file) == "one\n").then_some(()));
         fs::rename(dir.path(file), dir.path(old)).unwrap();
-        send(&dir, "x", "two\n");
+        dir.send("x", "two\n");
         wait_until("its position", || text(&dir, "at").contains("\"offset\":2").then_some(()));
         receiver.kill();
         // As if the kill had come after the write of the next record.
-        send(&dir, "x", "three\n");
+        dir.send("x", "three\n");
         fs::write(dir.path(old), "one\ntwo\nthree\n").unwrap();
         let backup = format!("{file}.0");
         fs::copy(dir.path(old), dir.path(&backup)).unwrap();
@@ -169,11 +164,11 @@ fn a_kill_between_the_rename_of_an_output_and_sighup_repeats_nothing() {
 #[test]
 fn a_copy_of_a_position_does_not_shorten_the_output_of_the_first_command() {
     let dir = TestDir::new();
-    send(&dir, "x", "one\n");
+    dir.send("x", "one\n");
     let receiver = dir.spawn("recv x --from earliest --position at --output out");
     wait_until("its position", || text(&dir, "at").contains("\"offset\":1").then_some(()));
     fs::copy(dir.path("at"), dir.path("copy")).unwrap();
-    send(&dir, "x", "two\n");
+    dir.send("x", "two\n");
     wait_until("the next record", || (text(&dir, "out") == "one\ntwo\n").then_some(()));
     receiver.kill();
     dir.run("recv x --position copy --output other --no-follow").success();
@@ -187,11 +182,11 @@ fn an_output_that_was_rotated_between_two_runs_continues_in_a_new_file() {
         |path| drop(File::create::<std::path::PathBuf>(path).unwrap()),
     ] {
         let dir = TestDir::new();
-        send(&dir, "x", "one\n");
+        dir.send("x", "one\n");
         let words = "recv x --from earliest --no-follow --position at --output out";
         dir.run(words).success();
         rotate(dir.path("out"));
-        send(&dir, "x", "two\n");
+        dir.send("x", "two\n");
         let done = dir.run(words).success();
         assert_eq!(text(&dir, "out"), "two\n");
         assert!(!done.stderr.contains("was killed"), "the last run had written all to the old one");
@@ -204,11 +199,11 @@ fn an_output_that_was_rotated_between_two_runs_continues_in_a_new_file() {
 #[test]
 fn an_output_that_is_deleted_meanwhile_is_created_again() {
     let dir = TestDir::new();
-    send(&dir, "x", "one\n");
+    dir.send("x", "one\n");
     let _receiver = dir.spawn("recv x --from earliest --output out");
     wait_until("the first record", || (text(&dir, "out") == "one\n").then_some(()));
     fs::remove_file(dir.path("out")).unwrap();
-    send(&dir, "x", "two\n");
+    dir.send("x", "two\n");
     wait_until("the next", || (text(&dir, "out") == "two\n").then_some(()));
 }
 
@@ -220,7 +215,7 @@ fn a_host_that_does_not_answer_is_reported_at_once_and_its_return_too() {
     let line = receiver.wait_for_line("retrying");
     assert!(line.contains(&port.to_string()) && line.contains("refused"), "{line}");
     let _node = dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
-    send(&dir, "x", "");
+    dir.send("x", "");
     receiver.wait_for_line("connected");
     assert_eq!(receiver.kill().stderr.lines().count(), 2, "said once");
 }
@@ -228,7 +223,7 @@ fn a_host_that_does_not_answer_is_reported_at_once_and_its_return_too() {
 #[test]
 fn a_range_in_which_no_record_can_be_is_an_error() {
     let dir = TestDir::new();
-    send(&dir, "x", "one\n");
+    dir.send("x", "one\n");
     let refused = |words: &str, expected: &str| {
         let done: Output = dir.run(&format!("recv x {words}")).code(1);
         assert!(done.stderr.contains(expected), "{words}: {}", done.stderr);
@@ -303,8 +298,7 @@ fn the_last_records_are_counted_after_the_filter_and_over_all_channels() {
 #[test]
 fn a_pattern_that_nothing_matches_is_waited_for_as_long_as_asked() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     for words in ["--no-follow", ""] {
         let started = Instant::now();
         let done = dir.run(&format!("recv new/* --wait 1s {words}")).code(1);
@@ -313,7 +307,7 @@ fn a_pattern_that_nothing_matches_is_waited_for_as_long_as_asked() {
     }
     let waiting = dir.spawn("recv new/* --wait 30s --no-follow");
     std::thread::sleep(Duration::from_millis(300));
-    send(&dir, "new/a", "one\n");
+    dir.send("new/a", "one\n");
     // It ends at the end of the new channel, whether or not the record is there yet.
     waiting.wait().success();
     assert!(
@@ -326,18 +320,17 @@ fn a_pattern_that_nothing_matches_is_waited_for_as_long_as_asked() {
 #[test]
 fn until_ends_when_its_time_is_over_and_everything_before_it_has_been_received() {
     let dir = TestDir::new();
-    send(&dir, "x", "one\n");
-    send(&dir, "y", "two\n");
+    dir.send("x", "one\n");
+    dir.send("y", "two\n");
     for target in ["x", "x*", "*"] {
         let done = dir.run(&format!("recv {target} --from earliest --until now")).success();
         assert_eq!(done.lines().len(), if target == "*" { 2 } else { 1 });
     }
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let until = jiff::Timestamp::now() + Duration::from_secs(10);
     let receivers =
         ["x", "x*"].map(|target| dir.spawn(&format!("recv {target} --from earliest --until {until}")));
-    send(&dir, "x", "three\n");
+    dir.send("x", "three\n");
     for receiver in receivers {
         assert_eq!(receiver.wait().success().lines(), ["one", "three"]);
         assert!(jiff::Timestamp::now() >= until);

@@ -5,14 +5,14 @@ use std::fs;
 use crate::program::{Output, Random, TestDir, assert_same, wait_until};
 
 /// The output of `recv WORDS --from earliest --no-follow LAST`.
-fn received(dir: &TestDir, words: &str, last: &str) -> String {
+fn recv_with(dir: &TestDir, words: &str, last: &str) -> String {
     let done = dir.spawn_with(&format!("recv {words} --from earliest --no-follow"), last).wait().success();
     assert!(done.stderr.is_empty(), "{}", done.stderr);
     String::from_utf8(done.stdout).unwrap()
 }
 
 fn formatted(dir: &TestDir, name: &str, format: &str) -> String {
-    received(dir, name, &format!("--format={format}"))
+    recv_with(dir, name, &format!("--format={format}"))
 }
 
 #[test]
@@ -129,10 +129,10 @@ fn format_time_and_delimiter_flags_are_applied() {
     dir.run_with_stdin("send x", b"one\ntwo\n").success();
     let times = formatted(&dir, "x", "%t");
     let (first, second) = times.split_once('\n').unwrap();
-    assert_eq!(received(&dir, "x", "-t"), format!("{first} one\n{} two\n", second.trim_end()));
+    assert_eq!(recv_with(&dir, "x", "-t"), format!("{first} one\n{} two\n", second.trim_end()));
     assert_eq!(formatted(&dir, "x", r"%o:\t%S%%\x21"), "0:\t3%!\n1:\t3%!\n");
-    assert_eq!(received(&dir, "x -f %o", "--null"), "0\x001\0");
-    assert_eq!(received(&dir, "x", "--delimiter="), "onetwo");
+    assert_eq!(recv_with(&dir, "x -f %o", "--null"), "0\x001\0");
+    assert_eq!(recv_with(&dir, "x", "--delimiter="), "onetwo");
     let done = dir.spawn_with("recv x --no-follow --format", "%q").wait().code(2);
     assert!(done.stderr.contains("%s payload"), "{}", done.stderr);
 }
@@ -161,10 +161,10 @@ fn a_command_gets_each_record_in_order_with_its_fields_in_the_environment() {
     dir.run_with_stdin("send x --key k --header n=1", b"one\ntwo\n").success();
     let command = "--exec=printf '%s %s %s %s ' $NETCHAN_CHANNEL $NETCHAN_OFFSET $NETCHAN_KEY $NETCHAN_HEADERS; cat; echo";
     let list = r#"[{"name":"n","value":"1"}]"#;
-    assert_eq!(received(&dir, "x", command), format!("x 0 k {list} one\nx 1 k {list} two\n"));
-    let json = received(&dir, "x --json", "--exec=cat");
-    assert_eq!(json, received(&dir, "x", "--json"), "stdin has the chosen format");
-    assert_eq!(received(&dir, "x", "--exec=true"), "", "a command need not read its stdin");
+    assert_eq!(recv_with(&dir, "x", command), format!("x 0 k {list} one\nx 1 k {list} two\n"));
+    let json = recv_with(&dir, "x --json", "--exec=cat");
+    assert_eq!(json, recv_with(&dir, "x", "--json"), "stdin has the chosen format");
+    assert_eq!(recv_with(&dir, "x", "--exec=true"), "", "a command need not read its stdin");
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn the_epoch_of_a_record_is_in_its_json_and_in_the_environment_of_its_command() 
         dir.run_with_stdin("send x --listen none", payload).success();
     }
     let epochs = |target: &str| -> Vec<u64> {
-        let lines = received(&dir, &format!("{target} --epoch"), "--json");
+        let lines = recv_with(&dir, &format!("{target} --epoch"), "--json");
         let epoch =
             |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["epoch"].as_u64().unwrap();
         lines.lines().map(epoch).collect()
@@ -182,7 +182,7 @@ fn the_epoch_of_a_record_is_in_its_json_and_in_the_environment_of_its_command() 
     let found = epochs("x");
     assert!(found.len() == 2 && found[0] < found[1], "each run of a node that appends begins one: {found:?}");
     assert_eq!(epochs("x*"), found);
-    let variables = received(&dir, "x", "--exec=echo $NETCHAN_EPOCH");
+    let variables = recv_with(&dir, "x", "--exec=echo $NETCHAN_EPOCH");
     assert_eq!(variables, format!("{}\n{}\n", found[0], found[1]));
 }
 

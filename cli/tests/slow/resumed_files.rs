@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use crate::cursors::serve;
 use crate::disks::shell;
 use crate::follow::after_losses;
 use crate::program::{TestDir, has_line_with};
@@ -17,7 +16,7 @@ fn begun() -> TestDir {
 }
 
 fn received(dir: &TestDir) -> String {
-    dir.run("recv x --from earliest --no-follow").success().lines().concat()
+    dir.received("x").lines().concat()
 }
 
 /// Follows `a.log` until the channel has a line of it, and kills the command.
@@ -216,7 +215,7 @@ fn an_export_that_is_copied_to_a_fixed_name_is_sent_once() {
 #[test]
 fn an_invalid_line_that_ended_a_run_can_be_corrected() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     for channel in ["x --data-dir own".to_owned(), format!("{address}/x")] {
         let send = format!("$NC send {channel} a --resume --key-field id");
         shell(&dir, r#"seq -f '{"id":%g}' 900 >good; sed '1s/}//; 2s/}//; 50s/}//; 800s/}//' good >a"#)

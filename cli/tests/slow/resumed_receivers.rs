@@ -2,12 +2,7 @@
 
 use std::fs;
 
-use crate::cursors::serve;
 use crate::program::{TestDir, wait_until};
-
-fn send(dir: &TestDir, words: &str, input: &str) {
-    dir.run_with_stdin(&format!("send {words} --listen none"), input.as_bytes()).success();
-}
 
 #[test]
 fn each_run_prints_whole_lines_and_an_output_file_has_the_exact_bytes() {
@@ -15,7 +10,7 @@ fn each_run_prints_whole_lines_and_an_output_file_has_the_exact_bytes() {
         let dir = TestDir::new();
         let recv = |words| dir.run(&format!("recv {target} --from earliest --no-follow {words}")).success();
         for input in ["1\n2", "3\n4"] {
-            send(&dir, channel, input);
+            dir.send(channel, input);
             for place in ["--cursor c", "--position at --format %s"] {
                 assert_eq!(recv(place).stdout, format!("{input}\n").as_bytes(), "{target} {place}");
             }
@@ -29,11 +24,11 @@ fn each_run_prints_whole_lines_and_an_output_file_has_the_exact_bytes() {
 fn a_cursor_keeps_its_start_while_no_channel_matches() {
     for (target, channel) in [("y/*", "y/a"), ("**", "y/a"), ("y --partition 0", "y --partitions 1")] {
         let dir = TestDir::new();
-        let _node = serve(&dir, "127.0.0.1:0");
+        let _node = dir.serve("");
         let first = dir.spawn(&format!("recv {target} --cursor c"));
         wait_until("the cursor", || dir.run("cursor ls --json").lines().pop());
         first.kill();
-        send(&dir, channel, "alarm\n");
+        dir.send(channel, "alarm\n");
         let recv = || dir.run(&format!("recv {target} --cursor c --no-follow")).success().lines();
         assert_eq!(recv(), ["alarm"], "{target}");
         dir.run("cursor reset ** c --from earliest").success();
@@ -44,9 +39,9 @@ fn a_cursor_keeps_its_start_while_no_channel_matches() {
 #[test]
 fn running_receivers_report_a_dead_node_and_its_lost_data() {
     let (dir, wiped) = (TestDir::new(), TestDir::new());
-    send(&dir, "s/a", "old\n");
-    send(&wiped, "s/a", "new\n");
-    let (node, address) = serve(&dir, "127.0.0.1:0");
+    dir.send("s/a", "old\n");
+    wiped.send("s/a", "new\n");
+    let (node, address) = dir.serve("");
     let mut all = ["*", "* --cursor p", "a", "a --cursor c"]
         .map(|words| dir.spawn(&format!("recv {address}/s/{words} --from earliest")));
     for receiver in &all {
@@ -56,7 +51,7 @@ fn running_receivers_report_a_dead_node_and_its_lost_data() {
     for receiver in &mut all {
         receiver.wait_for_line("; retrying");
     }
-    let _node = serve(&wiped, &address);
+    let _node = wiped.serve(&format!("--listen {address}"));
     let [pattern, pattern_with_cursor, plain, with_cursor] = all;
     for mut receiver in [pattern, pattern_with_cursor] {
         receiver.wait_for_line("s/a was deleted");
@@ -71,7 +66,7 @@ fn running_receivers_report_a_dead_node_and_its_lost_data() {
 #[test]
 fn a_pattern_ends_when_its_cursor_is_deleted() {
     let dir = TestDir::new();
-    send(&dir, "s/a", "old\n");
+    dir.send("s/a", "old\n");
     let receiver = dir.spawn("recv s/* --cursor c --from earliest");
     receiver.wait_for_stdout(4);
     dir.run("cursor rm s/a c").success();
@@ -82,7 +77,7 @@ fn a_pattern_ends_when_its_cursor_is_deleted() {
 fn the_next_run_of_a_pattern_reports_a_channel_that_was_created_again() {
     let dir = TestDir::new();
     for line in ["old\n", "new\n"] {
-        send(&dir, "s/a", line);
+        dir.send("s/a", line);
         for place in ["--cursor c", "--position at"] {
             let done = dir.run(&format!("recv s/* --from earliest --no-follow {place}")).success();
             assert_eq!(done.stdout, line.as_bytes());
@@ -104,14 +99,14 @@ fn a_first_run_that_finds_no_channel_keeps_the_start_of_its_cursor() {
     ] {
         for is_remote in [false, true] {
             let dir = TestDir::new();
-            let node = is_remote.then(|| serve(&dir, "127.0.0.1:0"));
+            let node = is_remote.then(|| dir.serve(""));
             let place = node.as_ref().map(|(_, address)| format!("{address}/")).unwrap_or_default();
             let recv = format!("recv {place}{target} --cursor c --no-follow");
             let said = dir.run(&recv).code(1).stderr;
             assert!(said.contains("no channel") && !said.contains("cursor"), "{recv}: {said}");
             let listed = || dir.run("cursor ls").success().lines().pop().expect(&recv);
             assert!(listed().ends_with("(placeholder, not a channel)"), "{recv}");
-            send(&dir, channel, "open\nshut\n");
+            dir.send(channel, "open\nshut\n");
             assert_eq!(dir.run(&recv).success().lines(), ["open", "shut"], "{recv}");
             assert!(!listed().contains("placeholder"), "{recv}");
         }
@@ -124,7 +119,7 @@ fn a_position_is_saved_when_the_wait_for_a_match_times_out() {
         let dir = TestDir::new();
         let recv = || dir.run(&format!("recv y/* --position at --no-follow --wait 1s {output}"));
         recv().code(1);
-        send(&dir, "y/a", "open\n");
+        dir.send("y/a", "open\n");
         let printed = recv().success().stdout;
         assert_eq!(fs::read(dir.path("out")).unwrap_or(printed), b"open\n");
     }
@@ -155,13 +150,13 @@ fn records_of_a_new_channel_that_were_deleted_between_two_runs_are_a_gap() {
             let dir = TestDir::new();
             let recv = format!("recv {target} --from earliest --no-follow {place}");
             if let Some(existing) = existing {
-                send(&dir, existing, "old\n");
+                dir.send(existing, "old\n");
             }
             dir.run(&recv).code(i32::from(existing.is_none()));
             if existing == Some("y/a") {
                 dir.run("rm y/a --yes").success();
             }
-            send(&dir, "y/a", "0\n1\n2\n");
+            dir.send("y/a", "0\n1\n2\n");
             dir.run("truncate y/a --before 2 --yes").success();
             assert_eq!(dir.run(&recv).code(3).lines(), ["2"], "{recv}, {existing:?}");
             assert!(dir.run(&recv).success().stdout.is_empty(), "{recv}, {existing:?}");
@@ -174,7 +169,7 @@ fn records_that_were_deleted_before_the_first_run_are_no_gap() {
     for place in ["--position at", "--cursor c"] {
         let dir = TestDir::new();
         for channel in ["y/a", "y/b", "y/c"] {
-            send(&dir, channel, "0\n1\n2\n");
+            dir.send(channel, "0\n1\n2\n");
             dir.run(&format!("truncate {channel} --before 2 --yes")).success();
         }
         for _ in 0..3 {

@@ -33,8 +33,8 @@ impl Cluster {
     fn at(ip: String) -> Cluster {
         let dir = TestDir::new();
         let token = format!("--token {}", dir.path("token").display());
-        let mut seed = dir.spawn(&format!("serve --data-dir seed --listen {ip}:0 {token}"));
-        let join = format!("--join {}", seed.wait_for_line("serving").rsplit(' ').next().unwrap());
+        let (seed, address) = dir.serve(&format!("--data-dir seed --listen {ip}:0 {token}"));
+        let join = format!("--join {address}");
         Cluster { _seed: seed, dir, ip, token, join }
     }
 
@@ -49,7 +49,7 @@ impl Cluster {
     fn start_at(&self, name: &str, port: u64) -> Host {
         let mut node =
             self.spawn(&format!("serve --data-dir {name} --name {name} --listen {}:{port}", self.ip));
-        let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+        let address = node.wait_until_serving();
         Host { name: name.to_owned(), address, node }
     }
 
@@ -75,6 +75,7 @@ impl Cluster {
     }
 
     fn send(&self, name: &str, lines: &str) {
+        // A pipe, because hosts send at the same time, and `TestDir::send` has one file for its input.
         let (sender, mut input) = self.dir.spawn_piped(&format!("send app --data-dir {name} --listen none"));
         input.write_all(lines.as_bytes()).unwrap();
         drop(input);

@@ -1,6 +1,5 @@
 //! Files that are new to the channel by their paths, though this machine has sent some of their lines.
 
-use crate::cursors::serve;
 use crate::disks::shell;
 use crate::follow::{after_losses, ask_until, wait_until_saved};
 use crate::program::{Process, TestDir, has_line_with};
@@ -10,7 +9,7 @@ fn run(dir: &TestDir, script: &str) -> String {
 }
 
 fn received(dir: &TestDir) -> String {
-    dir.run("recv x --from earliest --no-follow").success().lines().join(" ")
+    dir.received("x").lines().join(" ")
 }
 
 /// Follows `what` until the channel has as many lines as are expected, and kills the command.
@@ -36,7 +35,7 @@ fn wait_for(dir: &TestDir, expected: &str) {
 
 fn with_node() -> (TestDir, Process, String) {
     let dir = TestDir::new();
-    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let (node, address) = dir.serve("");
     (dir, node, address)
 }
 
@@ -170,11 +169,11 @@ fn a_restored_channel_gets_again_what_a_plain_send_has_sent_since_the_backup() {
     run(&away, &format!("echo 0 | $NC send {address}/x"));
     node.kill();
     run(&dir, "cp -a data backup");
-    let (node, _) = serve(&dir, &address);
+    let (node, _) = dir.serve(&format!("--listen {address}"));
     run(&away, &format!("seq 2 >a; $NC send {address}/x a"));
     node.kill();
     run(&dir, "rm -r data; mv backup data");
-    let _node = serve(&dir, &address);
+    let _node = dir.serve(&format!("--listen {address}"));
     run(&away, &format!("$NC send {address}/x a --resume"));
     assert_eq!(received(&dir), "0 1 2");
 }
@@ -187,7 +186,7 @@ fn each_file_of_which_a_restored_channel_has_lost_lines_is_named_once() {
     run(&away, &format!("mkdir in; echo 0 >in/early; echo 1 >in/stays; {resume}"));
     node.kill();
     run(&dir, "cp -a data backup");
-    let (node, _) = serve(&dir, &address);
+    let (node, _) = dir.serve(&format!("--listen {address}"));
     run(
         &away,
         &format!("echo 2 >>in/stays; seq 3 5 >in/goes; seq 7 8 >in/moves; {resume}; rm in/goes in/early"),
@@ -196,7 +195,7 @@ fn each_file_of_which_a_restored_channel_has_lost_lines_is_named_once() {
     run(&away, &format!("echo 6 >>in/stays; {resume}"));
     node.kill();
     run(&dir, "rm -r data; mv backup data");
-    let _node = serve(&dir, &address);
+    let _node = dir.serve(&format!("--listen {address}"));
     let said = run(&away, &format!("cp in/moves in/z; rm in/moves; {resume} -q"));
     assert!(said.contains("in/stays") && has_line_with(&said, &["in/goes", " 6 B"]), "{said}");
     assert_eq!((said.lines().count(), &*received(&dir)), (3, "0 1 2 6 7 8"), "{said}");
@@ -544,7 +543,7 @@ fn an_export_that_is_moved_away_while_the_node_is_down_is_sent() {
     let mut sender = far.spawn(&format!("send {address}/x --follow in"));
     sender.wait_for_line("retrying");
     run(&far, "mv in/a.csv archive");
-    let _node = serve(&dir, &address);
+    let _node = dir.serve(&format!("--listen {address}"));
     wait_for(&dir, "1 2");
 }
 

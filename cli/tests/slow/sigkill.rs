@@ -157,8 +157,7 @@ fn a_sender_continues_after_its_node_was_killed_without_loss_or_duplicates() {
 fn a_sender_whose_node_was_killed_becomes_the_node() {
     let dir = TestDir::new();
     let content = numbered(&dir, "input", 20_000);
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (node, _) = dir.serve("--listen none");
     let sender = dir.spawn("send x input --rate 20000 --acks --listen none");
     sender.wait_for_stdout(1);
     node.kill();
@@ -337,8 +336,7 @@ fn a_killed_receiver_leaves_no_partial_record_files() {
 fn a_waiting_receiver_takes_over_the_directory_of_a_killed_node() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x", b"one\n").success();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (node, _) = dir.serve("--listen none");
     let receiver = dir.spawn("recv x --from earliest");
     receiver.wait_for_stdout(4);
     node.kill();

@@ -178,7 +178,7 @@ fn hub_behind(dir: &TestDir, line: Line) -> ([Process; 2], String) {
         .wait()
         .success();
     let mut hub = start(dir, "", "exec netchan serve --data-dir hub --name hub --listen 127.0.0.1:0");
-    let address = hub.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let address = hub.wait_until_serving();
     ([start(dir, "", "exec netchan work calls --data-dir hub -- cat"), hub], link(address, line))
 }
 

@@ -1,7 +1,6 @@
 //! Uses strace to test the order of system calls, and errors that no ordinary file system gives.
 #![cfg(target_os = "linux")]
 
-use crate::cursors::serve;
 use crate::disks::shell;
 use crate::program::{Output, TestDir, is_missing};
 
@@ -25,10 +24,6 @@ fn assert_order(trace: &str, calls: &[(&str, &str)]) {
     }
 }
 
-fn received(dir: &TestDir, words: &str) -> Vec<String> {
-    dir.run(&format!("recv x --from earliest --no-follow {words}")).success().lines()
-}
-
 #[test]
 fn the_output_is_synced_before_the_cursor_is_committed() {
     let Some(dir) = dir() else { return };
@@ -42,7 +37,7 @@ fn the_output_is_synced_before_the_cursor_is_committed() {
 
         dir.run(&format!("cursor rm x {every}")).success();
         traced(&dir, "-P \"$PWD/out\" -e inject=fdatasync:error=EIO", &recv).0.code(1);
-        assert_eq!(received(&dir, &format!("--cursor {every}")), ["1", "2"], "nothing was committed");
+        assert_eq!(dir.received(&format!("x --cursor {every}")).lines(), ["1", "2"], "nothing was committed");
     }
 }
 
@@ -89,7 +84,7 @@ fn over_the_quota_records_are_refused_and_channels_can_be_read_and_deleted() {
     assert_eq!(over_quota("recv x --from earliest --no-follow").success().lines(), ["0"]);
     over_quota("rm y --yes").success();
     shell(&dir, "echo 3 | $NC send x").success();
-    assert_eq!(received(&dir, ""), ["0", "3"]);
+    assert_eq!(dir.received("x").lines(), ["0", "3"]);
 }
 
 #[test]
@@ -99,13 +94,13 @@ fn a_node_on_a_file_system_without_sockets_is_reached_by_other_commands() {
     // The receiver is the node while its command sends.
     let recv = "recv x --from earliest -n 1 --exec 'ls netchan-*.socket && echo 1 | $NC send x --wait 20s'";
     traced(&dir, "-e trace=bind -e inject=bind:error=EOPNOTSUPP:when=1", recv).0.success();
-    assert_eq!(received(&dir, ""), ["0", "1"]);
+    assert_eq!(dir.received("x").lines(), ["0", "1"]);
 }
 
 #[test]
 fn the_peer_timeout_sets_the_keepalive_of_connections() {
     let Some(dir) = dir() else { return };
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     for (option, idle, interval) in [("", "[15]", "[3]"), ("--peer-timeout 20s", "[10]", "[2]")] {
         let (output, trace) = traced(&dir, "-e trace=setsockopt", &format!("send {address}/x {option}"));
         output.success();
@@ -124,19 +119,19 @@ fn without_locks_the_first_program_is_found_at_a_path_too_long_for_a_socket() {
     let send = format!("strace -f -o /dev/null {NO_LOCKS} $NC send x {at}");
     let input = format!("echo 0; until [ -s acks ]; do sleep 0.02; done; seq 2 | {send}; echo 3");
     shell(&dir, &format!("({input}) | {send} --acks >acks")).success();
-    assert_eq!(received(&dir, &at), ["0", "1", "2", "3"]);
+    assert_eq!(dir.received(&format!("x {at}")).lines(), ["0", "1", "2", "3"]);
 }
 
 /// NC-DSK-137
 #[test]
 fn where_locks_exclude_nobody_a_second_program_works_through_the_first() {
     let Some(dir) = dir() else { return };
-    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let (node, address) = dir.serve("");
     dir.run_with_stdin(&format!("send {address}/x"), b"0\n").success();
     traced(&dir, NO_LOCKS, "send x").0.success();
     dir.run_with_stdin(&format!("send {address}/x"), b"3\n").success();
     node.kill();
-    assert_eq!(received(&dir, ""), ["0", "1", "2", "3"]);
+    assert_eq!(dir.received("x").lines(), ["0", "1", "2", "3"]);
 }
 
 /// NC-DSK-137
@@ -148,7 +143,7 @@ fn without_locks_and_a_socket_the_first_program_stops_writing() {
         format!("echo 0; until [ -s acks ]; do sleep 0.02; done; rm data/socket; seq 2 | {send}; echo 3");
     let said = shell(&dir, &format!("({input}) | {send} --acks >acks")).code(1).stderr;
     assert!(said.contains("locks do not work"), "{said}");
-    assert_eq!(received(&dir, ""), ["0", "1", "2"]);
+    assert_eq!(dir.received("x").lines(), ["0", "1", "2"]);
 }
 
 #[test]
@@ -181,7 +176,7 @@ fn a_sender_outlasts_a_refused_open_of_its_idle_segment() {
         }
         output => output.success(),
     };
-    assert_eq!(received(&dir, ""), ["1", "2"]);
+    assert_eq!(dir.received("x").lines(), ["1", "2"]);
 }
 
 /// NC-DSK-138
@@ -210,5 +205,5 @@ fn a_bucket_works_in_a_folder_that_cannot_be_synced() {
         done
         rm -r data; $NC restore file://$PWD/b";
     shell(&dir, script).success();
-    assert_eq!(received(&dir, ""), ["1", "2"]);
+    assert_eq!(dir.received("x").lines(), ["1", "2"]);
 }

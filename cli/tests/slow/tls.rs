@@ -20,9 +20,7 @@ fn openssl_connects_to_a_node_by_tls_1_3_only() {
     }
     let dir = TestDir::new();
     dir.run_with_stdin("send lines", b"one\ntwo\n").success();
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0");
-    let line = node.wait_for_line("serving");
-    let address = line.rsplit(' ').next().unwrap();
+    let (_node, address) = dir.serve("");
     // It carries the protocol, which netchan speaks through its pipes.
     let mut received = dir.netchan("recv lines --from earliest --no-follow --via");
     received.arg(format!("openssl s_client -quiet -alpn netchan/1 -connect {address}"));

@@ -3,14 +3,7 @@
 use std::fs;
 use std::io::Write;
 
-use crate::program::{Process, TestDir, wait_until};
-
-/// A node with these options, and its address.
-fn serve(dir: &TestDir, options: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {options}"));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
+use crate::program::{TestDir, wait_until};
 
 /// A directory with two channels, one of them for readers.
 fn with_channels() -> TestDir {
@@ -27,7 +20,7 @@ fn a_token_for_some_channels_shows_no_others() {
     fs::write(dir.path("owner"), "the token of the owner").unwrap();
     fs::write(dir.path("reader"), "the token of a reader").unwrap();
     let grants = "--grant read,status=logs/**=reader --grant publish,create=in/*=reader";
-    let (_node, at) = serve(&dir, &format!("--token-file owner {grants}"));
+    let (_node, at) = dir.serve(&format!("--token-file owner {grants}"));
     let far = TestDir::new();
     let run = |command: &str| far.run(&format!("{command} --token-file {}", dir.path("reader").display()));
 
@@ -63,7 +56,7 @@ fn workers_need_no_right_for_the_channels_that_the_node_writes() {
     let dir = TestDir::new();
     fs::write(dir.path("worker"), "the token of a worker").unwrap();
     dir.run_with_stdin("send jobs --seal --listen none", b"good\nbad\n").success();
-    let (_node, at) = serve(&dir, "--token owner --grant read,cursors=jobs=worker");
+    let (_node, at) = dir.serve("--token owner --grant read,cursors=jobs=worker");
     let script = "read job; [ $job = good ] && echo done";
     let work = format!("work {at}/jobs --token-file worker --retries 0 -- sh -c");
     dir.spawn_with(&work, script).wait();
@@ -79,7 +72,7 @@ fn a_token_can_come_from_a_pipe() {
     let (mut node, mut stdin) = dir.spawn_piped("serve --listen 127.0.0.1:0 --token-file /dev/stdin");
     stdin.write_all(b"s3cret\n").unwrap();
     drop(stdin);
-    let at = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let at = node.wait_until_serving();
     TestDir::new().run(&format!("info {at}/logs/web --token s3cret")).success();
 }
 
@@ -87,7 +80,7 @@ fn a_token_can_come_from_a_pipe() {
 fn tokens_are_replaced_while_the_node_runs() {
     let dir = with_channels();
     fs::write(dir.path("token"), "the first token").unwrap();
-    let (mut node, at) = serve(&dir, "--token-file token");
+    let (mut node, at) = dir.serve("--token-file token");
     let far = TestDir::new();
     let info = |token: &str| far.run(&format!("info {at}/logs/web --token {token}"));
     let made = dir.run("token").success().lines().remove(0);
@@ -139,13 +132,13 @@ fn a_weak_token_for_some_channels_is_refused_where_others_could_guess_it() {
     assert!(node.wait_for_line("could guess").contains("the main token"));
     node.wait_for_line("serving");
     drop(node);
-    serve(&dir, "--token-file strong --grant read=logs/*=weak");
+    dir.serve("--token-file strong --grant read=logs/*=weak");
 }
 
 #[test]
 fn a_token_on_the_command_line_is_hidden_from_other_users() {
     let dir = TestDir::new();
-    let (node, _) = serve(&dir, "--token s3cret-of-all");
+    let (node, _) = dir.serve("--token s3cret-of-all");
     let line = format!("/proc/{}/cmdline", node.child.id());
     let line = wait_until("the command line", || fs::read(&line).ok());
     let line = String::from_utf8(line).unwrap();
@@ -179,7 +172,7 @@ fn rights_hold_at_a_node_beside_a_sender() {
 fn copy_says_why_it_needs_the_right_to_read_its_target() {
     let dir = with_channels();
     fs::write(dir.path("writer"), "the token of a writer").unwrap();
-    let (_node, at) = serve(&dir, "--data-dir hub --token owner --grant publish,create=rooms/*=writer");
+    let (_node, at) = dir.serve("--data-dir hub --token owner --grant publish,create=rooms/*=writer");
     let copy = format!("copy logs/web {at}/rooms/shed --token-file writer");
     let said = dir.run(&copy).code(1).stderr;
     assert!(said.contains("needs read to check") && said.contains("--append"), "{said}");
@@ -191,8 +184,7 @@ fn a_missing_right_to_cursors_is_reported_once_for_a_pattern() {
     let dir = TestDir::new();
     let address = netchan_suite::free_address().to_string();
     std::fs::write(dir.path("reader"), "reader-token").unwrap();
-    let mut node = dir.spawn(&format!("serve --listen {address} --token owner-token --grant read=reader"));
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve(&format!("--listen {address} --token owner-token --grant read=reader"));
     dir.run_with_stdin("send x", b"1\n").success();
     let stderr =
         dir.run(&format!("recv {address}/* --token-file reader --cursor c --no-follow")).code(1).stderr;
@@ -206,7 +198,7 @@ fn a_grant_ends_with_its_file_or_its_line_in_the_configuration() {
     write("a.token", "token-of-a");
     write("b.token", "token-of-b");
     write("c.toml", "[defaults]\ngrant = ['read=a.token', 'read=b.token']\n");
-    let (mut node, at) = serve(&dir, "--config c.toml --token token-of-owner");
+    let (mut node, at) = dir.serve("--config c.toml --token token-of-owner");
     let is_accepted = |token: &str| dir.run(&format!("ls {at} --token token-of-{token}")).status.success();
     assert!(is_accepted("a") && is_accepted("b"));
     fs::remove_file(dir.path("a.token")).unwrap();
@@ -223,7 +215,7 @@ fn a_grant_ends_with_its_file_or_its_line_in_the_configuration() {
 fn a_sender_without_the_token_is_told_the_option() {
     let (dir, far) = (TestDir::new(), TestDir::new());
     fs::write(dir.path("owner"), "the token of the owner").unwrap();
-    let (_node, at) = serve(&dir, "--token-file owner");
+    let (_node, at) = dir.serve("--token-file owner");
     let said = far.run_with_stdin(&format!("send {at}/x"), b"1\n").code(1).stderr;
     assert!(said.contains("--token-file") && !said.contains("record 0"), "{said}");
 }
@@ -235,7 +227,7 @@ fn a_comment_in_a_file_of_tokens_or_grants_is_no_token() {
         fs::write(dir.path(file), format!("# {file}\n")).unwrap();
         dir.run(&format!("token --file {file}")).success();
     }
-    let (mut node, at) = serve(&dir, "--token-file owner --grant read=reader");
+    let (mut node, at) = dir.serve("--token-file owner --grant read=reader");
     let with_text = |text: &str| dir.spawn_with(&format!("ls {at} --token"), text).wait();
     for file in ["owner", "reader"] {
         dir.run(&format!("ls {at} --token-file {file}")).success();

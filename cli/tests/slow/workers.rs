@@ -14,17 +14,6 @@ use serde_json::Value;
 
 use crate::program::{Output, Process, TestDir, wait_until};
 
-/// A node, and its address.
-fn serve(dir: &TestDir) -> (Process, String) {
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0");
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
-
-fn send(dir: &TestDir, words: &str, lines: &[&str]) {
-    dir.run_with_stdin(&format!("send {words}"), lines.join("\n").as_bytes()).success();
-}
-
 /// Starts `netchan work ARGS -- sh -c SCRIPT`.
 fn work(dir: &TestDir, args: &str, script: &str) -> Process {
     dir.spawn_with(&format!("work {args} -- sh -c"), script)
@@ -55,13 +44,13 @@ fn info(dir: &TestDir, channel: &str) -> Value {
 #[test]
 fn workers_on_several_machines_share_the_jobs_and_end_when_all_are_done() {
     let (dir, away) = (TestDir::new(), TestDir::new());
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let workers = [
         work(&away, &format!("{address}/jobs -j 3"), "sed s/^/away-/"),
         work(&dir, "jobs", "sed s/^/here-/"),
     ];
     let lines: Vec<String> = (0..40).map(|number| number.to_string()).collect();
-    send(&dir, "jobs --seal", &lines.iter().map(String::as_str).collect::<Vec<_>>());
+    dir.send_lines("jobs --seal", &lines);
     for worker in workers {
         worker.wait().success();
     }
@@ -83,8 +72,8 @@ fn workers_on_several_machines_share_the_jobs_and_end_when_all_are_done() {
 #[test]
 fn a_worker_that_is_killed_in_the_middle_of_a_command_loses_no_job() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
-    send(&dir, "jobs --seal", &["a", "b", "c"]);
+    let (_node, address) = dir.serve("");
+    dir.send_lines("jobs --seal", &["a", "b", "c"]);
     let slow = "read job; touch began.$job; sleep 2; echo slow-$job";
     let killed = work(&dir, &format!("{address}/jobs -j 2"), slow);
     wait_until("two commands to run", || exists(&dir, "began.a").and(exists(&dir, "began.b")));
@@ -96,8 +85,8 @@ fn a_worker_that_is_killed_in_the_middle_of_a_command_loses_no_job() {
 #[test]
 fn a_command_runs_once_although_the_node_is_killed_meanwhile() {
     let (dir, away) = (TestDir::new(), TestDir::new());
-    let (node, address) = serve(&dir);
-    send(&dir, "jobs --seal", &["a"]);
+    let (node, address) = dir.serve("");
+    dir.send_lines("jobs --seal", &["a"]);
     let script = "echo begun >> runs; until [ -e finish ]; do sleep 0.01; done; echo $NETCHAN_ATTEMPT";
     let workers = [(); 2].map(|()| work(&away, &format!("{address}/jobs"), script));
     wait_until("the command to run", || exists(&away, "runs"));
@@ -115,8 +104,8 @@ fn a_command_runs_once_although_the_node_is_killed_meanwhile() {
 #[test]
 fn a_job_that_fails_too_often_is_moved_to_the_dead_ones_with_the_reason() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
-    send(&dir, "jobs --seal --key k", &["good", "bad"]);
+    let (_node, _) = dir.serve("");
+    dir.send_lines("jobs --seal --key k", &["good", "bad"]);
     let script = "read job; echo working on $job >&2; echo >&2; [ $job = good ] || exit 7";
     let done = work(&dir, "jobs --retries 1", script).wait().success();
     assert_eq!(
@@ -136,7 +125,7 @@ fn a_job_that_fails_too_often_is_moved_to_the_dead_ones_with_the_reason() {
 #[test]
 fn a_command_that_takes_too_long_is_killed_with_what_it_has_started() {
     let dir = TestDir::new();
-    send(&dir, "jobs --seal", &["a"]);
+    dir.send_lines("jobs --seal", &["a"]);
     // The shell waits for its child, which would write the file.
     let script = "(sleep 2; touch late) & wait";
     work(&dir, "jobs --retries 0 --timeout 200ms", script).wait().success();
@@ -149,8 +138,8 @@ fn a_command_that_takes_too_long_is_killed_with_what_it_has_started() {
 #[test]
 fn a_command_that_takes_longer_than_the_lease_keeps_its_job() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
-    send(&dir, "jobs --seal", &["a"]);
+    let (_node, _) = dir.serve("");
+    dir.send_lines("jobs --seal", &["a"]);
     let workers = [(); 2].map(|()| work(&dir, "jobs --lease 600ms", "sleep 2; echo $NETCHAN_ATTEMPT"));
     for worker in workers {
         worker.wait().success();
@@ -166,7 +155,7 @@ fn wait_for_two_workers(dir: &TestDir) {
 #[test]
 fn jobs_with_a_key_are_done_in_order_and_by_one_worker() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
+    let (_node, _) = dir.serve("");
     let script =
         "read job; [ $job != 3 -o $NETCHAN_ATTEMPT = 2 ] || exit 1; echo $NETCHAN_KEY $job $0 >> done";
     let worker = |name: &str| {
@@ -175,10 +164,10 @@ fn jobs_with_a_key_are_done_in_order_and_by_one_worker() {
         dir.spawn_command(command)
     };
     let workers = ["one", "two"].map(worker);
-    send(&dir, "jobs --key first", &["0"]);
+    dir.send_lines("jobs --key first", &["0"]);
     wait_for_two_workers(&dir);
     let lines: Vec<String> = (0..60).map(|job| format!("k{},{job}", job % 6)).collect();
-    send(&dir, "jobs --seal --key-delimiter ,", &lines.iter().map(String::as_str).collect::<Vec<_>>());
+    dir.send_lines("jobs --seal --key-delimiter ,", &lines);
     for worker in workers {
         worker.wait().success();
     }
@@ -201,8 +190,8 @@ fn jobs_with_a_key_are_done_in_order_and_by_one_worker() {
 #[test]
 fn jobs_go_to_the_workers_in_strict_turn() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
-    send(&dir, "jobs", &["0"]);
+    let (_node, _) = dir.serve("");
+    dir.send_lines("jobs", &["0"]);
     let workers = ["b", "a"].map(|name| {
         let mut command = dir.netchan(&format!("work jobs --in-turn --name {name} -- sed"));
         command.arg(format!("s/$/{name}/"));
@@ -211,7 +200,7 @@ fn jobs_go_to_the_workers_in_strict_turn() {
     wait_for_two_workers(&dir);
     let refused = dir.run("work jobs -- cat").code(1);
     assert!(refused.stderr.contains("all must agree"), "{}", refused.stderr);
-    send(&dir, "jobs --seal", &["1", "2", "3", "4"]);
+    dir.send_lines("jobs --seal", &["1", "2", "3", "4"]);
     for worker in workers {
         worker.wait().success();
     }
@@ -223,10 +212,10 @@ fn jobs_go_to_the_workers_in_strict_turn() {
 #[test]
 fn a_stopped_worker_finishes_what_it_has_and_a_second_signal_kills_the_command() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
+    let (_node, _) = dir.serve("");
     for (signal, code) in [("TERM", 143), ("INT", 130)] {
         let jobs = format!("jobs-{signal}");
-        send(&dir, &jobs, &["1", "2", "3"]);
+        dir.send_lines(&jobs, &["1", "2", "3"]);
         let script = "read job; touch $NETCHAN_CHANNEL.$job; sleep 1; echo $job";
         let worker = work(&dir, &jobs, script);
         wait_until("the first command", || exists(&dir, &format!("{jobs}.1")));
@@ -252,7 +241,7 @@ fn a_stopped_worker_finishes_what_it_has_and_a_second_signal_kills_the_command()
 #[test]
 fn the_command_gets_the_job_and_its_environment() {
     let dir = TestDir::new();
-    send(&dir, "a/jobs --seal --key k --header n=1", &["the job"]);
+    dir.send_lines("a/jobs --seal --key k --header n=1", &["the job"]);
     let script = "cat; echo; env | grep ^NETCHAN_ | grep -v -e DATA_DIR -e LISTEN | sort";
     work(&dir, "a/jobs --group g", script).wait().success();
     let results = payloads(&dir, "a/jobs.results");
@@ -281,7 +270,7 @@ fn a_missing_channel_is_waited_for_and_a_missing_program_is_an_error() {
     assert!(done.stderr.contains("sh -c \"wc -w\""), "{}", done.stderr);
     let mut worker = dir.spawn("work jobs -- cat");
     worker.wait_for_line("waiting for one");
-    send(&dir, "jobs --seal", &["a"]);
+    dir.send_lines("jobs --seal", &["a"]);
     worker.wait().success();
     assert_eq!(payloads(&dir, "jobs.results"), ["a".to_owned()].into());
     // Also while it waits.
@@ -299,7 +288,7 @@ fn call(dir: &TestDir, args: &str, input: &str) -> Output {
 #[test]
 fn results_of_calls_are_printed_in_the_order_of_the_lines() {
     let (dir, away) = (TestDir::new(), TestDir::new());
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     dir.run("create sums").success();
     // The later ones are done first.
     let script = "read n; sleep 0.$((9 - n)); [ $n != 5 ] || exit 1; echo $((n * n))";
@@ -317,7 +306,7 @@ fn results_of_calls_are_printed_in_the_order_of_the_lines() {
 #[test]
 fn calls_take_the_inputs_of_send_and_give_up_after_a_time() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
+    let (_node, _) = dir.serve("");
     dir.run("create texts").success();
     let _worker = work(&dir, "texts --group other", "wc -l");
     let lines = |done: Output| done.lines().iter().map(|line| line.trim().to_owned()).collect::<Vec<_>>();
@@ -338,7 +327,7 @@ fn calls_take_the_inputs_of_send_and_give_up_after_a_time() {
 #[test]
 fn call_does_not_take_its_own_results_for_jobs() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
+    let (_node, _) = dir.serve("");
     dir.run("create texts").success();
     let _worker = work(&dir, "texts", "cat");
     fs::create_dir(dir.path("in")).unwrap();
@@ -358,7 +347,7 @@ fn call_does_not_take_its_own_results_for_jobs() {
 #[test]
 fn a_job_that_is_too_large_is_an_error_with_its_size_and_the_limit() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
+    let (_node, _) = dir.serve("");
     dir.run("create photos").success();
     fs::File::create(dir.path("photo")).unwrap().set_len(17_000_000).unwrap();
     let done = dir.run("call photos photo --whole").code(1);
@@ -372,7 +361,7 @@ fn groups_are_shown_by_info_top_and_metrics() {
     let dir = TestDir::new();
     let mut node = dir.spawn("serve --listen 127.0.0.1:0 --metrics 127.0.0.1:0");
     let url = node.wait_for_line("metrics are at").rsplit(' ').next().unwrap().to_owned();
-    send(&dir, "jobs", &["a", "b", "c"]);
+    dir.send_lines("jobs", &["a", "b", "c"]);
     assert_eq!(info(&dir, "jobs")["groups"], Value::Array(Vec::new()));
     let _worker =
         work(&dir, "jobs", "touch began; for i in $(seq 300); do [ -e end ] && break; sleep 0.1; done");
@@ -418,7 +407,7 @@ fn no_follow_ends_after_the_jobs_that_are_there_and_their_retries() {
     dir.run("create jobs").success();
     dir.run("work missing --no-follow -- cat").code(1);
     dir.run("work jobs --no-follow -- cat").success();
-    send(&dir, "jobs --listen none", &["a", "bad"]);
+    dir.send_lines("jobs --listen none", &["a", "bad"]);
     let script = "[ $NETCHAN_ATTEMPT = 2 ] && grep -v bad";
     work(&dir, "jobs --no-follow --retries 1", script).wait().success();
     assert_eq!((records(&dir, "jobs.results").len(), records(&dir, "jobs.dead").len()), (1, 1));
@@ -426,8 +415,8 @@ fn no_follow_ends_after_the_jobs_that_are_there_and_their_retries() {
     assert!(exists(&dir, "ran").is_none());
 
     // Each job sends another one, so that the group always has work.
-    let (_node, address) = serve(&dir);
-    send(&dir, "jobs --listen none", &["b"]);
+    let (_node, address) = dir.serve("");
+    dir.send_lines("jobs --listen none", &["b"]);
     let script = format!("echo more | {} send {address}/jobs; cat", env!("CARGO_BIN_EXE_netchan"));
     work(&TestDir::new(), &format!("{address}/jobs --no-follow"), &script).wait().success();
     assert!(payloads(&dir, "jobs.results").contains("b"));
@@ -436,8 +425,8 @@ fn no_follow_ends_after_the_jobs_that_are_there_and_their_retries() {
 #[test]
 fn no_follow_takes_over_the_job_of_a_worker_that_is_killed() {
     let dir = TestDir::new();
-    let (_node, _) = serve(&dir);
-    send(&dir, "jobs --listen none", &["a"]);
+    let (_node, _) = dir.serve("");
+    dir.send_lines("jobs --listen none", &["a"]);
     let killed = work(&dir, "jobs", "touch began; while [ -e began ]; do sleep 0.1; done");
     wait_until("the command to run", || exists(&dir, "began"));
     let mut worker = work(&dir, "jobs -v --no-follow", "cat");
@@ -466,12 +455,12 @@ fn a_worker_says_why_jobs_are_not_done() {
         let stderr = dir.run(args).code(code).stderr;
         assert!(stderr.contains(text), "{args}: {stderr}");
     };
-    send(&dir, "jobs --seal --listen none", &["a", "b", "c"]);
+    dir.send_lines("jobs --seal --listen none", &["a", "b", "c"]);
     dir.run("recv jobs --cursor billing --from earliest -n 2").success();
     says("work jobs --group billing -- cat", 0, "skips the 2 jobs before it");
     assert_eq!(dir.run("work jobs --group billing -- cat").success().stderr, "");
     says("work jobs --group late -- cat", 1, "netchan copy jobs.results NEW");
-    send(&dir, "parts --partitions 2 --seal --listen none", &["a", "b"]);
+    dir.send_lines("parts --partitions 2 --seal --listen none", &["a", "b"]);
     says("work parts@2 -- cat", 1, "netchan info parts");
     says("work parts@0 --retries 0 -- false", 0, "moved to parts.dead");
     assert_eq!(records(&dir, "parts.dead").len(), 1);
@@ -480,7 +469,7 @@ fn a_worker_says_why_jobs_are_not_done() {
 #[test]
 fn a_worker_names_a_node_that_is_down_once_and_says_when_it_is_back() {
     let dir = TestDir::new();
-    let (node, address) = serve(&dir);
+    let (node, address) = dir.serve("");
     dir.run("create jobs").success();
     node.kill();
     let mut worker = work(&dir, &format!("{address}/jobs"), "true");

@@ -9,8 +9,7 @@ use crate::program::{TestDir, wait_until};
 #[test]
 fn waiting_for_a_missing_channel_is_said_in_a_script_too() {
     let dir = TestDir::new();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let quiet = dir.spawn("recv shpok --from earliest -q");
     let mut one = dir.spawn("recv shpok --from earliest");
     let mut many = dir.spawn("recv shpok/* --from earliest");
@@ -84,8 +83,7 @@ fn options_of_kcat_get_their_counterpart_as_the_only_tip() {
 fn a_command_in_a_hint_names_the_place_that_was_given() {
     let dir = TestDir::new();
     let address = netchan_suite::free_address().to_string();
-    let mut node = dir.spawn(&format!("serve --listen {address}"));
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve(&format!("--listen {address}"));
     std::fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\n")).unwrap();
     assert_says(
         &dir.run("--config c.toml recv @a/x --last 1 --no-follow").code(1).stderr,
@@ -97,8 +95,7 @@ fn a_command_in_a_hint_names_the_place_that_was_given() {
 fn a_missing_token_and_a_misplaced_regular_expression_are_answered_with_what_to_type() {
     let dir = TestDir::new();
     let address = netchan_suite::free_address().to_string();
-    let mut node = dir.spawn(&format!("serve --listen {address} --token secret"));
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve(&format!("--listen {address} --token secret"));
     fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\ntoken = 'secret'\n")).unwrap();
     assert_says(&dir.run(&format!("--config c.toml info {address}/x")).code(1).stderr, &["write @a/x"]);
     assert_says(
@@ -157,8 +154,7 @@ fn a_lone_serve_beside_another_program_is_no_cluster() {
 #[test]
 fn a_second_serve_names_the_first() {
     let dir = TestDir::new();
-    let mut first = dir.spawn("serve --listen 127.0.0.1:0");
-    let address = first.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (_first, address) = dir.serve("");
     let said = dir.spawn(&format!("serve --listen {address}")).wait_for_line("already");
     assert_says(&said, &["netchan serve (process ", &address]);
 }

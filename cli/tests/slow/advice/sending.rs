@@ -107,8 +107,7 @@ fn an_event_time_in_1970_is_named_once() {
 fn a_record_for_a_sealed_channel_is_not_in_doubt() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x --seal", b"a\n").success();
-    let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("--listen none");
     let said = dir.run_with_stdin("send x", b"b\n").code(1).stderr;
     assert!(said.contains("cannot be undone") && !said.contains("may or may not"), "{said}");
 }

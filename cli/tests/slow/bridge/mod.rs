@@ -113,15 +113,11 @@ impl Shop {
 
     /// Starts a node that holds the data directory, whichever other program ends.
     fn serve(&self) -> Process {
-        let mut node = self.dir.spawn("serve --listen none");
-        node.wait_for_line("serving");
-        node
+        self.dir.serve("--listen none").0
     }
 
     fn send(&self, channel: &str, words: &str) {
-        self.dir
-            .run_with_stdin(&format!("send {channel} --listen none"), words.replace(' ', "\n").as_bytes())
-            .success();
+        self.dir.send(channel, &words.replace(' ', "\n"));
     }
 
     fn lines(&self, channel: &str) -> Vec<String> {
@@ -134,8 +130,8 @@ impl Shop {
 
     /// Serves a channel, and passes its address to a node of the library.
     fn with_channel<T>(&self, channel: &str, work: impl AsyncFnOnce(Node, String) -> T) -> T {
-        let mut holder = self.dir.spawn("serve --listen 127.0.0.1:0");
-        let target = format!("{}/{channel}", holder.wait_for_line("serving").rsplit(' ').next().unwrap());
+        let (_holder, address) = self.dir.serve("");
+        let target = format!("{address}/{channel}");
         block_on(async { work(Node::builder().start().await.unwrap(), target).await })
     }
 

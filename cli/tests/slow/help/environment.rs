@@ -81,7 +81,7 @@ impl ExampleHost {
             command.args(["--token", TOKEN]);
         }
         let mut node = self.dir.spawn_command(command);
-        let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+        let address = node.wait_until_serving();
         self.node = Some((node, address.clone()));
         address
     }
@@ -114,8 +114,7 @@ impl ExampleHost {
     pub(crate) fn start(&mut self, example: &str) -> Process {
         let mut line = self.with_free_addresses(example);
         if example.contains("netchan top") {
-            let mut own = self.dir.spawn("serve --listen none");
-            own.wait_for_line("serving");
+            let (own, _) = self.dir.serve("--listen none");
             self.own = Some(own);
             if endless(example).is_some() {
                 // It needs a terminal.

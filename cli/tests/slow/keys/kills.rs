@@ -12,7 +12,6 @@ use std::time::Duration;
 use netchan::{ErrorKind, Keys, Lookup, NewRecord, Node, Record, Sender, Start};
 
 use super::{create_small, index_files};
-use crate::cursors::serve;
 use crate::damage::channel_dir;
 use crate::program::{Random, TIMEOUT, TestDir, wait_until};
 
@@ -194,7 +193,7 @@ fn answers_equal_a_scan_and_nothing_acknowledged_is_undone() {
     let (dir, runtime) = (TestDir::new(), tokio::runtime::Runtime::new().unwrap());
     create_small(&dir, &[("accounts", Keys::Indexed), ("values", Keys::Latest)]);
     let mut tampering = ["accounts", "values"].map(|name| Tampering::new(channel_dir(&dir, name)));
-    let (mut server, address) = serve(&dir, &netchan_suite::free_address().to_string());
+    let (mut server, address) = dir.serve(&format!("--listen {}", netchan_suite::free_address()));
     let (accounts, values) = (format!("{address}/accounts"), format!("{address}/values"));
     let (node, lookup, senders) = runtime.block_on(async {
         let (node, mut senders) = (Node::builder().start().await.unwrap(), Vec::new());
@@ -239,7 +238,7 @@ fn answers_equal_a_scan_and_nothing_acknowledged_is_undone() {
         if random.below(4) > 0 {
             tampering.iter_mut().for_each(|files| files.run(&mut random));
         }
-        server = serve(&dir, &address).0;
+        server = dir.serve(&format!("--listen {address}")).0;
 
         let check = async {
             // They repeat what was under way, so afterwards the fate of each record is known.

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use netchan::{Keys, Node, Settings};
 use serde_json::Value;
 
-use crate::cursors::serve;
 use crate::damage::channel_dir;
 use crate::program::TestDir;
 
@@ -79,7 +78,7 @@ fn get_answers_locally_beside_a_node_by_address_by_name_and_through_a_command() 
     assert!(via.stderr.contains("--via failed"), "{}", via.stderr);
     let via = dir.shell("netchan get accounts ann --via 'netchan serve --stdio'");
     assert_eq!(dir.spawn_command(via).wait().success().stdout, b"3\n");
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     check(&dir, "accounts");
     check(&away, &format!("{address}/accounts"));
     check(&away, &format!("accounts --join {address}"));
@@ -102,7 +101,7 @@ fn get_prints_large_and_typed_values_as_recv_does() {
     let dir = TestDir::new();
     let large: Vec<u8> = (0..300_000_u32).map(|number| (number % 251) as u8).collect();
     dir.run_with_stdin("send files --keys latest --whole -k large", &large).success();
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     assert!(dir.run(&format!("get {address}/files large --delimiter=")).success().stdout == large);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let node = Node::builder().start().await.unwrap();
@@ -123,7 +122,7 @@ fn get_fails_at_once_for_a_node_that_is_down_unless_it_is_to_wait() {
     assert_fails(&dir, &format!("get {address}/accounts ann"), 1, "add --wait");
     let mut waiting = dir.spawn(&format!("get {address}/accounts ann --wait 2m"));
     waiting.wait_for_line("retrying");
-    let _node = serve(&dir, &address.to_string());
+    let _node = dir.serve(&format!("--listen {address}"));
     assert_eq!(waiting.wait().success().stdout, b"1\n");
 }
 
@@ -160,7 +159,7 @@ fn send_deletes_keys_and_appends_on_the_condition_that_they_are_unchanged() {
         assert_fails(&dir, &format!("send {channel}-typo --delete-key ann"), 1, "no channel");
     };
     check("here", "indexed");
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     check("beside", "latest");
     check(&format!("{address}/there"), "indexed");
 }

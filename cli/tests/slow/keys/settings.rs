@@ -3,7 +3,6 @@
 use std::fs;
 
 use super::{assert_fails, json, printed, put};
-use crate::cursors::serve;
 use crate::program::TestDir;
 
 fn configure(dir: &TestDir, text: &str) {
@@ -74,7 +73,7 @@ fn a_record_without_a_key_is_refused_with_the_options_that_give_one() {
         }
     };
     check("prices --keys latest");
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     check("prices");
     check(&format!("{address}/prices"));
     assert_eq!(json(&dir, "info prices")["next"], 0);
@@ -90,7 +89,7 @@ fn defaults_give_an_index_and_no_limits_to_a_channel_with_the_latest_records() {
     put(&dir, "here", "a=1\n");
     put(&dir, "logs/here", "a=1\n");
     put(&dir, "prices --keys latest", "a=1\n");
-    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    let (_node, address) = dir.serve("");
     put(&away, &format!("{address}/there"), "a=1\n");
     put(&away, &format!("{address}/logs/there"), "a=1\n");
     let keys = ["here", "there", "logs/here", "logs/there"]

@@ -14,7 +14,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
         r#"{"id":4,"sum":"n/a"}"#,
         r#"{"id":1,"sum":3}"#,
     ];
-    send(&dir, "orders", &lines);
+    dir.send_lines("orders", &lines);
     assert_says(&dir.run(LOAD).code(1), "run CREATE UNIQUE INDEX orders_id ON orders (id)");
     database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
     let loaded = dir.run(LOAD).success();
@@ -23,7 +23,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
     assert_eq!(rows, ["1 1 3.0 NULL no", "2 2 NULL '1.10' no"]);
-    send(&dir, "orders", &[r#"{"id":4,"sum":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":4,"sum":1}"#]);
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), ["3"]);
 }
@@ -34,21 +34,21 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n REAL)").unwrap();
     let rows = ["2.500", "4,50", "-1.234,5", "1,234.50", "4.50", "0.125", "1,234"]
         .map(|n| format!(r#"{{"id":"x{n}","n":"{n}"}}"#));
-    send(&dir, "orders", &rows.each_ref().map(String::as_str));
+    dir.send_lines("orders", &rows.each_ref().map(String::as_str));
     let numbers = || select(&dir, "SELECT quote(n) FROM orders ORDER BY rowid").join(" ");
     assert_says(&dir.run(LOAD).success(), "--decimal-comma");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125");
-    send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
+    dir.send_lines("orders", &[r#"{"id":"y","n":"2.500"}"#]);
     let again = dir.run(&format!("{LOAD} --decimal-comma")).success();
     assert_says(&again, "\"2.500\", which has a point");
     assert_says(&again, "\"1,234\" is loaded as 1.234, not as 1234");
     assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
-    send(&dir, "orders", &[r#"{"id":"z","n":"7,5"}"#]);
+    dir.send_lines("orders", &[r#"{"id":"z","n":"7,5"}"#]);
     assert_says(&dir.run(LOAD).success(), "going on with --decimal-comma");
     assert!(numbers().ends_with(" 7.5"));
     assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "going on with --decimal-comma");
-    send(&dir, "orders", &[r#"{"id":"zz","n":"8,5"}"#]);
+    dir.send_lines("orders", &[r#"{"id":"zz","n":"8,5"}"#]);
     assert_says(&dir.run(&format!("{LOAD} --decimal-point")).success(), "has a comma");
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
@@ -58,7 +58,7 @@ fn an_id_that_its_column_would_round_is_rejected() {
     for (kind, id) in [("REAL", "9007199254740993"), ("STRING", "20261226120000000001")] {
         let dir = TestDir::new();
         database(&dir).execute_batch(&format!("CREATE TABLE orders (id {kind} PRIMARY KEY, body)")).unwrap();
-        send(&dir, "orders", &[r#"{"id":1}"#, &format!(r#"{{"id":{id}}}"#)]);
+        dir.send_lines("orders", &[r#"{"id":1}"#, &format!(r#"{{"id":{id}}}"#)]);
         assert_says(&dir.run(LOAD).success(), "too many digits");
     }
 }
@@ -67,10 +67,10 @@ fn an_id_that_its_column_would_round_is_rejected() {
 fn a_field_finds_its_column_in_any_case_and_a_table_of_an_earlier_release_is_loaded_on() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, größe)").unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"GRÖßE":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"GRÖßE":1}"#]);
     dir.run(LOAD).success();
     database(&dir).execute_batch("ALTER TABLE orders_versions RENAME file TO resent_from").unwrap();
-    send(&dir, "orders", &[r#"{"id":2}"#]);
+    dir.send_lines("orders", &[r#"{"id":2}"#]);
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT quote(größe) FROM orders"), ["1", "NULL"]);
 }
@@ -81,7 +81,7 @@ fn a_deleted_database_gets_the_columns_and_constraints_of_its_table_again() {
     let create =
         "CREATE TABLE orders (id TEXT, n CHECK (n > 0), body); CREATE UNIQUE INDEX by_id ON orders (id)";
     database(&dir).execute_batch(create).unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"n":1}"#, r#"{"id":2,"n":0}"#, r#"{"id":3,"n":3}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"n":1}"#, r#"{"id":2,"n":0}"#, r#"{"id":3,"n":3}"#]);
     let mut load = dir.spawn(&format!("{LOAD} --follow"));
     wait_for_states(&dir, "1 3");
     fs::remove_file(dir.path("shop.db")).unwrap();
@@ -96,8 +96,7 @@ fn a_deleted_database_gets_the_columns_and_constraints_of_its_table_again() {
 fn true_is_a_flag_and_no_amount() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, sum REAL, paid INTEGER)").unwrap();
-    send(
-        &dir,
+    dir.send_lines(
         "orders",
         &[r#"{"id":1,"sum":true}"#, r#"{"id":2,"sum":"FALSE"}"#, r#"{"id":3,"paid":"true"}"#],
     );
@@ -110,7 +109,7 @@ fn a_pattern_gets_no_decimal_comma_from_one_of_its_channels() {
     let dir = TestDir::new();
     let load = |words: &str| dir.run(&format!("load {words} shop.db --key-field id --table orders"));
     for (channel, options) in [("k/us", ""), ("k/de", "--decimal-comma")] {
-        send(&dir, channel, &[r#"{"id":1}"#]);
+        dir.send_lines(channel, &[r#"{"id":1}"#]);
         load(&format!("{channel} {options}")).success();
     }
     assert_says(&load("k/*").code(1), "only some of these channels");
@@ -125,18 +124,18 @@ fn a_running_command_takes_the_decimal_comma_of_a_run_beside_it() {
             (select(&dir, "SELECT '' || n FROM orders").join(" ") == expected).then_some(())
         });
     };
-    send(&dir, "orders", &[r#"{"id":1,"n":"1.5"}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"n":"1.5"}"#]);
     let _running = dir.spawn(&format!("{LOAD} --follow"));
     wait_for("1.5");
     dir.run(&format!("{LOAD} --decimal-comma")).success();
-    send(&dir, "orders", &[r#"{"id":2,"n":"2,5"}"#]);
+    dir.send_lines("orders", &[r#"{"id":2,"n":"2,5"}"#]);
     wait_for("1.5 2.5");
 }
 
 #[test]
 fn an_id_that_is_a_formula_is_named() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":"=\"007\""}"#]);
+    dir.send_lines("orders", &[r#"{"id":"=\"007\""}"#]);
     assert_says(&dir.run(LOAD).success(), "the ID =\"007\" is a spreadsheet's formula");
 }
 
@@ -144,9 +143,9 @@ fn an_id_that_is_a_formula_is_named() {
 fn an_export_that_has_lost_a_column_is_named() {
     let dir = TestDir::new();
     database(&dir).execute("CREATE TABLE orders (id TEXT PRIMARY KEY, amount REAL, note TEXT)", []).unwrap();
-    send(&dir, "orders -H file=a.csv", &[r#"{"id":1,"amount":2}"#]);
-    send(&dir, "orders -H file=b.jsonl", &[r#"{"id":2}"#]);
-    send(&dir, "orders -H file=c.csv", &[r#"{"id":3}"#, r#"{"id":4}"#]);
+    dir.send_lines("orders -H file=a.csv", &[r#"{"id":1,"amount":2}"#]);
+    dir.send_lines("orders -H file=b.jsonl", &[r#"{"id":2}"#]);
+    dir.send_lines("orders -H file=c.csv", &[r#"{"id":3}"#, r#"{"id":4}"#]);
     let said = dir.run(LOAD).success().stderr;
     let named: Vec<_> = said.lines().filter(|line| line.contains("lacks columns")).collect();
     assert!(matches!(named[..], [line] if line.contains("c.csv") && line.ends_with(": amount")), "{said}");
@@ -156,7 +155,7 @@ fn an_export_that_has_lost_a_column_is_named() {
 fn a_wrong_key_field_that_has_a_column_is_told_the_right_one() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, item)").unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"item":"tea"}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"item":"tea"}"#]);
     dir.run(LOAD).success();
     assert_says(&dir.run("load orders shop.db --key-field item").code(1), "was loaded with --key-field id");
 }

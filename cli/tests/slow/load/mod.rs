@@ -17,11 +17,6 @@ use crate::sigkill::{assert_interrupted, kills};
 
 pub(crate) const LOAD: &str = "load orders shop.db --key-field id";
 
-fn send(dir: &TestDir, words: &str, lines: &[&str]) {
-    dir.run_with_stdin(&format!("send {words} --listen none"), (lines.join("\n") + "\n").as_bytes())
-        .success();
-}
-
 fn database(dir: &TestDir) -> Connection {
     Connection::open(dir.path("shop.db")).unwrap()
 }
@@ -65,7 +60,7 @@ fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
         "{}",
         "{}",
     ];
-    send(&dir, "orders", &lines);
+    dir.send_lines("orders", &lines);
     dir.run_with_stdin("send orders", b"\xff\n").success();
     assert_says(&dir.run(LOAD).success(), "2 new, 1 repeated, 4 rejected");
     assert_says(&dir.run(LOAD).success(), "nothing new");
@@ -83,7 +78,7 @@ fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
 #[test]
 fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_rejected() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
     assert_says(&dir.run("load ordrs shop.db --key-field id").code(1), "there is no channel ordrs");
     assert!(!dir.path("shop.db").exists());
     assert_says(&dir.run("load orders shop.db --key-field di").code(1), "it has no field di");
@@ -96,7 +91,7 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
 #[test]
 fn deleted_rows_come_back_only_with_from_start_or_a_new_table() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
     dir.run(LOAD).success();
     for (sql, words, expected) in [
         ("DELETE FROM orders", "", ""),
@@ -121,19 +116,19 @@ fn a_running_command_fills_a_database_that_is_restored_waits_for_a_lock_and_ends
     let mut load = dir.spawn(&format!("{LOAD} --follow"));
     let mut serve = dir.spawn("serve --listen 127.0.0.1:0");
     serve.wait_for_line("netchan: serving");
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
     wait_for_states(&dir, "1");
     database(&dir).execute("VACUUM INTO ?1", [dir.path("backup").to_str()]).unwrap();
     let holder = database(&dir);
     holder.execute_batch("BEGIN IMMEDIATE").unwrap();
-    send(&dir, "orders", &[r#"{"id":2}"#]);
+    dir.send_lines("orders", &[r#"{"id":2}"#]);
     load.wait_for_line("has shop.db locked");
     drop(holder);
     wait_for_states(&dir, "1 2");
     fs::rename(dir.path("backup"), dir.path("shop.db")).unwrap();
     load.wait_for_line("was restored");
     wait_for_states(&dir, "1 2");
-    send(&dir, "orders --seal", &[r#"{"id":3}"#]);
+    dir.send_lines("orders --seal", &[r#"{"id":3}"#]);
     load.wait().success();
     assert_eq!(states(&dir), "1 2 3");
 }
@@ -141,7 +136,7 @@ fn a_running_command_fills_a_database_that_is_restored_waits_for_a_lock_and_ends
 #[test]
 fn a_table_of_another_program_ends_the_command_and_loses_nothing() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3}"#]);
     let run = |sql| database(&dir).execute_batch(sql).unwrap();
     run("CREATE TABLE orders_rejects (who); INSERT INTO orders_rejects VALUES ('me')");
     assert_says(&dir.run(&format!("{LOAD} --follow")).code(1), "the table orders_rejects exists");
@@ -154,15 +149,15 @@ fn a_table_of_another_program_ends_the_command_and_loses_nothing() {
 #[test]
 fn partitions_patterns_and_a_channel_that_is_created_again_are_loaded() {
     let dir = TestDir::new();
-    send(&dir, "orders --partitions 2", &[r#"{"id":1}"#, r#"{"id":2}"#]);
+    dir.send_lines("orders --partitions 2", &[r#"{"id":1}"#, r#"{"id":2}"#]);
     dir.run(LOAD).success();
     assert_says(&dir.run(LOAD).success(), "nothing new");
     let pattern = "load shops/* shop.db --key-field id";
-    send(&dir, "shops/a", &[r#"{"id":3}"#]);
+    dir.send_lines("shops/a", &[r#"{"id":3}"#]);
     assert_says(&dir.run(pattern).code(1), "--table");
     dir.run(&format!("{pattern} --table orders")).success();
     dir.run("rm shops/a --yes").success();
-    send(&dir, "shops/a", &[r#"{"id":4}"#]);
+    dir.send_lines("shops/a", &[r#"{"id":4}"#]);
     assert_says(&dir.run(&format!("{pattern} --table orders")).success(), "created again");
     assert_eq!(states(&dir), "1 2 3 4");
 }
@@ -170,7 +165,7 @@ fn partitions_patterns_and_a_channel_that_is_created_again_are_loaded() {
 #[test]
 fn records_that_were_deleted_before_they_were_loaded_are_a_gap() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#, r#"{"id":2}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#, r#"{"id":2}"#]);
     dir.run("truncate orders --before 1 --yes").success();
     dir.run(LOAD).code(3);
     dir.run(LOAD).success();
@@ -209,8 +204,8 @@ fn each_record_is_loaded_once_although_the_command_and_the_node_are_killed() {
 #[test]
 fn a_mistyped_key_field_fails_in_a_shared_table_too_and_can_be_corrected() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
-    send(&dir, "more", &[r#"{"id":2}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
+    dir.send_lines("more", &[r#"{"id":2}"#]);
     dir.run(LOAD).success();
     let more = "load more shop.db --table orders --key-field";
     let mut follower = dir.spawn(&format!("{more} idd --follow"));
@@ -228,7 +223,7 @@ fn from_start_names_a_row_whose_edit_it_overwrites() {
     database(&dir)
         .execute_batch("CREATE TABLE orders (id INT PRIMARY KEY, n REAL, name TEXT COLLATE NOCASE)")
         .unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"n":"2","name":"a"}"#, r#"{"id":2,"n":3,"name":7}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"n":"2","name":"a"}"#, r#"{"id":2,"n":3,"name":7}"#]);
     dir.run(LOAD).success();
     database(&dir).execute_batch("UPDATE orders SET name = 'A' WHERE id = 1").unwrap();
     let again = dir.run(&format!("{LOAD} --from-start")).success();
@@ -254,10 +249,10 @@ fn an_export_that_begins_with_only_its_header_is_no_rotation_of_its_namesake() {
 #[test]
 fn a_repeat_of_a_deleted_row_and_a_row_of_csv_are_explained() {
     let dir = TestDir::new();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
     dir.run(LOAD).success();
     database(&dir).execute_batch("DELETE FROM orders").unwrap();
-    send(&dir, "orders", &[r#"{"id":1}"#, "2,tea"]);
+    dir.send_lines("orders", &[r#"{"id":1}"#, "2,tea"]);
     let done = dir.run(LOAD).success();
     assert_says(&done, "row 1 was loaded before and then deleted");
     assert_says(&done, "send CSV files with --csv");

@@ -7,7 +7,7 @@ fn a_repeat_does_not_remove_the_reject_of_an_ambiguous_number() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n INT)").unwrap();
     for words in ["orders", "orders -H may-repeat=f"] {
-        send(&dir, words, &[r#"{"id":1,"n":"1.000"}"#]);
+        dir.send_lines(words, &[r#"{"id":1,"n":"1.000"}"#]);
     }
     dir.run(LOAD).success();
     dir.run(&format!("{LOAD} --decimal-comma")).success();
@@ -19,11 +19,11 @@ fn a_reject_stays_corrected_when_its_channel_is_created_again() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n INT)").unwrap();
     let (bad, good) = (r#"{"id":1,"n":"two"}"#, r#"{"id":1,"n":2}"#);
-    send(&dir, "orders -H file=a.csv", &[r#"{"id":2}"#, bad]);
+    dir.send_lines("orders -H file=a.csv", &[r#"{"id":2}"#, bad]);
     dir.run(LOAD).success();
     dir.run("rm orders --yes").success();
-    send(&dir, "orders", &[good]);
-    send(&dir, "orders -H file=a.csv", &[bad]);
+    dir.send_lines("orders", &[good]);
+    dir.send_lines("orders -H file=a.csv", &[bad]);
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT body FROM orders_rejects"), [""; 0]);
 }
@@ -32,7 +32,7 @@ fn a_reject_stays_corrected_when_its_channel_is_created_again() {
 fn a_damaged_record_leaves_the_rejects_when_it_is_repaired() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY, item, itme)").unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"item":"te"#, r#"{"id":"x"}"#, r#"{"id":1,"item":"tea"}"#]);
+    dir.send_lines("orders", &[r#"{"id":1,"item":"te"#, r#"{"id":"x"}"#, r#"{"id":1,"item":"tea"}"#]);
     let done = dir.run(LOAD).success();
     assert_says(&done, "no field for these columns of the table orders: itme\n");
     assert_says(&done, "2 rejected. orders_rejects has 1 row now");
@@ -45,7 +45,7 @@ fn an_older_version_leaves_a_newer_one_in_the_rejects_also_of_an_earlier_release
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n REAL)").unwrap();
     let rejects = |lines: &[&str]| {
-        send(&dir, "orders --event-time t", lines);
+        dir.send_lines("orders --event-time t", lines);
         dir.run(&format!("{LOAD} --by event-time")).success();
         select(&dir, "SELECT id FROM orders_rejects").len()
     };
@@ -58,9 +58,9 @@ fn an_older_version_leaves_a_newer_one_in_the_rejects_also_of_an_earlier_release
 #[test]
 fn a_repaired_line_that_undoes_a_correction_from_another_file_is_named() {
     let dir = TestDir::new();
-    send(&dir, "orders -H file=a.csv -H invalid-line=bad --key 6", &["6,M?ller"]);
-    send(&dir, "orders -H file=b.jsonl", &[r#"{"id":6,"state":"paid"}"#]);
-    send(&dir, "orders -H file=a.csv -H may-repeat=a.csv", &[r#"{"id":6,"state":"new"}"#]);
+    dir.send_lines("orders -H file=a.csv -H invalid-line=bad --key 6", &["6,M?ller"]);
+    dir.send_lines("orders -H file=b.jsonl", &[r#"{"id":6,"state":"paid"}"#]);
+    dir.send_lines("orders -H file=a.csv -H may-repeat=a.csv", &[r#"{"id":6,"state":"new"}"#]);
     assert_says(&dir.run(LOAD).success(), "undoes a correction");
     assert_eq!(states(&dir), "6new");
 }
@@ -72,17 +72,17 @@ fn a_line_after_nul_bytes_can_be_read_in_the_rejects_until_it_is_sent_again() {
         dir.run(LOAD).success();
         select(&dir, "SELECT id || body FROM orders_rejects")
     };
-    send(&dir, "orders", &[r#"{"id":1}"#, "\0\0\0{\"id\":7}"]);
+    dir.send_lines("orders", &[r#"{"id":1}"#, "\0\0\0{\"id\":7}"]);
     assert_eq!(rejects(), [r#"7{"id":7}"#]);
-    send(&dir, "orders", &[r#"{"id":7}"#]);
+    dir.send_lines("orders", &[r#"{"id":7}"#]);
     assert_eq!((rejects().len(), states(&dir)), (0, "1 7".into()));
 }
 
 #[test]
 fn lines_that_a_sender_has_lost_stay_in_the_rejects_until_the_user_deletes_them() {
     let dir = TestDir::new();
-    send(&dir, "orders --header after-loss=o.jsonl --header file=o.jsonl", &[r#"{"id":1}"#]);
-    send(&dir, "orders --header file=o.jsonl", &[r#"{"id":1,"state":"paid"}"#]);
+    dir.send_lines("orders --header after-loss=o.jsonl --header file=o.jsonl", &[r#"{"id":1}"#]);
+    dir.send_lines("orders --header file=o.jsonl", &[r#"{"id":1,"state":"paid"}"#]);
     for load in [LOAD.to_owned(), format!("{LOAD} --from-start")] {
         dir.run(&load).success();
         let reasons = select(&dir, "SELECT reason FROM orders_rejects");
@@ -105,10 +105,10 @@ fn two_rows_that_have_run_together_stay_in_the_rejects_when_the_first_is_correct
         "f207,Annc0fe,b,3",
     ];
     let rows = [&["id,name,sum"], &joined[..], &["ORD107,Lee, Ann,3", "108,a,1,,", "109,a,1"]].concat();
-    send(&dir, "orders --csv --key-field id --mark-invalid", &rows);
+    dir.send_lines("orders --csv --key-field id --mark-invalid", &rows);
     let corrections =
         ["101", "103", "105", "A-99", "f207", "ORD107", "108"].map(|id| format!(r#"{{"id":"{id}"}}"#));
-    send(&dir, "orders", &corrections.each_ref().map(String::as_str));
+    dir.send_lines("orders", &corrections.each_ref().map(String::as_str));
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT body FROM orders_rejects ORDER BY body"), joined);
 }

@@ -6,7 +6,7 @@ use super::*;
 fn load(schema: &str, lines: &[&str]) -> (TestDir, Output) {
     let dir = TestDir::new();
     database(&dir).execute_batch(schema).unwrap();
-    send(&dir, "orders", lines);
+    dir.send_lines("orders", lines);
     let output = dir.run(LOAD).success();
     (dir, output)
 }
@@ -176,7 +176,7 @@ fn functions_give_what_they_give_in_the_sqlite3_program() {
     let values = ["0", "3", "0.5", "-2.5", r#""7""#, r#""x\ny""#, r#""ä""#, "null"];
     let lines: Vec<_> =
         values.iter().enumerate().map(|(id, v)| format!(r#"{{"id":{id},"v":{v}}}"#)).collect();
-    send(&dir, "orders", &[&lines.join("\n")]);
+    dir.send_lines("orders", &[&lines.join("\n")]);
     dir.run(LOAD).success();
     let stored = sqlite3("SELECT results FROM orders");
     assert_eq!(stored.lines().count(), values.len());
@@ -188,7 +188,7 @@ fn a_function_that_is_missing_stops_the_load_and_rejects_nothing() {
     let schema = "CREATE TABLE orders (id PRIMARY KEY, v); CREATE TRIGGER t AFTER UPDATE ON orders BEGIN SELECT sha3(new.v); END";
     let dir = TestDir::new();
     database(&dir).execute_batch(schema).unwrap();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.send_lines("orders", &[r#"{"id":1}"#]);
     assert_says(&dir.run(LOAD).code(1), "sha3");
     assert_eq!(rejected(&dir), [""; 0]);
 }

@@ -373,7 +373,7 @@ fn members_are_counted_and_their_channels_are_found_by_encoded_names() {
     dir.run(&format!("{serve} --name {name}n")).code(2);
     let mut first = dir.spawn(&format!("{serve} --name {name} --metrics 127.0.0.1:0"));
     let address = metrics_address(&mut first);
-    let seed = first.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let seed = first.wait_until_serving();
     let (code, found) = get(&address, "/channels/logs%2F%C3%A9");
     assert!(code == 200 && found.contains(&name), "{found}");
     assert_eq!(get(&address, "/channels/a%0Ab").0, 400);

@@ -3,13 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{run, unpack};
-use crate::program::{Process, TestDir, wait_until};
-
-fn serve(dir: &TestDir, options: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {options}"));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
+use crate::program::{TestDir, wait_until};
 
 fn json(dir: &TestDir, args: &str) -> Value {
     serde_json::from_str(&run(dir, &format!("netchan {args} --json"))).unwrap()
@@ -18,7 +12,7 @@ fn json(dir: &TestDir, args: &str) -> Value {
 #[test]
 fn channels_keep_their_expiry_and_an_idle_one_expires() {
     let dir = unpack("c293ab1d/expiry");
-    let _node = serve(&dir, "");
+    let _node = dir.serve("");
     wait_until("the expiry", || {
         (run(&dir, "netchan info brief >/dev/null || echo gone") == "gone").then_some(())
     });
@@ -32,7 +26,7 @@ fn channels_keep_their_expiry_and_an_idle_one_expires() {
 #[test]
 fn a_push_continues_from_its_mark_and_its_cursor() {
     let dir = unpack("c293ab1d/marks");
-    let (_hub, address) = serve(&dir, "--data-dir hub");
+    let (_hub, address) = dir.serve("--data-dir hub");
     assert_eq!(json(&dir, "cursor show logs/a hub")["offset"], 3);
     let pushed = dir.run(&format!("copy logs/* {address}/web1/ --cursor hub")).success();
     assert!(!pushed.stderr.contains("warning"), "{}", pushed.stderr);

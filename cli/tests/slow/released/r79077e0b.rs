@@ -120,8 +120,7 @@ fn a_cleaned_channel_keeps_its_values_and_deletions_through_the_next_cleaning() 
 fn a_pattern_cursor_holds_channels_that_its_reader_has_never_seen() {
     let dir = unpack(SAMPLE);
     assert_state_has(&dir, "pattern-cursor/reader");
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0");
-    node.wait_for_line("serving");
+    let (_node, _) = dir.serve("");
     run(&dir, "netchan set chat/held --keep-records 1");
     // The pattern does not match `other`, which shows when the limit has had its turn.
     for channel in ["chat/new", "other"] {

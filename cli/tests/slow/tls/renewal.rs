@@ -8,7 +8,7 @@ use rcgen::{
     date_time_ymd,
 };
 
-use crate::program::{Process, TestDir, wait_until};
+use crate::program::{TestDir, wait_until};
 
 const NODE: &str = "--tls-cert node.pem --tls-key node.key";
 const CLIENT: &str = "--tls always --tls-ca ca.pem";
@@ -44,19 +44,13 @@ fn authority(dir: &TestDir) -> impl Fn(&str, Change) {
     }
 }
 
-fn serve(dir: &TestDir, options: &str) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:0 {options}"));
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
-
 /// NC-TLS-013
 #[test]
 fn sighup_loads_a_renewed_certificate_and_keeps_it_if_the_next_is_bad() {
     let dir = TestDir::new();
     let issue = authority(&dir);
     issue("node", EXPIRED);
-    let (mut node, at) = serve(&dir, NODE);
+    let (mut node, at) = dir.serve(NODE);
     let list = || dir.run(&format!("ls {at} {CLIENT}"));
     let refused = list().code(1).stderr;
     assert!(refused.contains("the peer's certificate expired on 2020-01-02"), "{refused}");
@@ -86,7 +80,7 @@ fn a_receiver_replaces_its_expired_certificate_and_outlives_a_new_authority() {
     let issue = authority(&dir);
     issue("node", |_| {});
     issue("me", EXPIRED);
-    let (mut node, at) = serve(&dir, &format!("{NODE} --tls-ca ca.pem"));
+    let (mut node, at) = dir.serve(&format!("{NODE} --tls-ca ca.pem"));
     let options = format!("{CLIENT} --tls-cert me.pem --tls-key me.key");
     let mut receiver = dir.spawn(&format!("recv {at}/app --from earliest --count 2 {options}"));
     receiver.wait_for_line("me.pem expired");
@@ -108,7 +102,7 @@ fn an_unusable_certificate_is_explained_at_the_start() {
     let issue = authority(&dir);
     for (change, why) in FLAWS {
         issue("node", change);
-        let (mut node, _) = serve(&dir, NODE);
+        let (mut node, _) = dir.serve(NODE);
         node.wait_for_line(why);
         node.kill();
     }
@@ -131,7 +125,7 @@ fn clients_read_their_token_file_again_before_they_give_up() {
     let write = |file, token: &str| fs::write(dir.path(file), token).unwrap();
     write("node", "the old token");
     write("client", "the old token");
-    let (mut node, at) = serve(&dir, "--token-file node");
+    let (mut node, at) = dir.serve("--token-file node");
     let (sender, mut input) = dir.spawn_piped(&format!("send {at}/app --token-file client"));
     let clients = [
         dir.spawn(&format!("recv {at}/app --from earliest --token-file client")),

@@ -5,24 +5,12 @@ mod tmux;
 use std::time::Duration;
 
 use self::tmux::Terminal;
-use crate::program::{Process, TestDir, is_missing};
+use crate::program::{TestDir, is_missing};
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 const SMALL: (usize, usize) = (80, 24);
 const LARGE: (usize, usize) = (200, 60);
-
-/// Starts a node, and returns its address.
-fn serve(dir: &TestDir) -> (Process, String) {
-    serve_at(dir, 0)
-}
-
-fn serve_at(dir: &TestDir, port: u16) -> (Process, String) {
-    let mut node = dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
-    let line = node.wait_for_line("serving");
-    let address = line.rsplit(' ').next().unwrap().to_owned();
-    (node, address)
-}
 
 /// Creates channels; each has as many records as its index in the list.
 fn make(dir: &TestDir, names: &[String]) {
@@ -83,7 +71,7 @@ fn any_number_of_channels_fits_a_small_and_a_large_screen() {
     for count in [0, 1, 200] {
         let dir = TestDir::new();
         make(&dir, &numbered(count));
-        let (_node, address) = serve(&dir);
+        let (_node, address) = dir.serve("");
         for (columns, lines) in [SMALL, LARGE] {
             let terminal = top(&dir, (columns, lines), &address);
             let texts = ["up ", &format!("1 Channels {count} "), "every 0.2 s", "? help", "0 B/s"];
@@ -140,7 +128,7 @@ fn the_busiest_channel_and_the_slowest_reader_come_first() {
     }
     let dir = TestDir::new();
     make(&dir, &numbered(3));
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let stopped = dir.spawn(&format!("recv {address}/log-001 --from earliest"));
     stopped.wait_for_stdout(1);
     stopped.signal("STOP");
@@ -189,7 +177,7 @@ fn keys_sort_filter_open_and_help() {
     }
     let dir = TestDir::new();
     make(&dir, &numbered(200));
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let terminal = top(&dir, SMALL, &address);
     terminal.shows(&["REC/S▾", "log-000"]);
     terminal.press(&["s", "s"]);
@@ -226,15 +214,14 @@ fn top_reconnects_to_a_node_that_was_restarted() {
     }
     let dir = TestDir::new();
     make(&dir, &numbered(3));
-    let (node, address) = serve(&dir);
+    let (node, address) = dir.serve("");
     let terminal = top(&dir, SMALL, &address);
     terminal.shows(&["1 Channels 3", "log-002"]);
     node.kill();
     let screen = terminal.shows(&["retrying for", "log-002"]);
     terminal.fits(&screen);
     assert!(screen[3].contains(&address), "the address of the node: {}", screen[3]);
-    let port = address.rsplit(':').next().unwrap().parse().unwrap();
-    let (_node, _) = serve_at(&dir, port);
+    let (_node, _) = dir.serve(&format!("--listen {address}"));
     let screen = terminal.shows(&["the node was restarted, ", "log-002"]);
     assert!(!screen.join("\n").contains("retrying"));
     // New records are shown again.
@@ -258,7 +245,7 @@ fn top_waits_for_this_machines_node_and_does_not_block_it() {
     assert!(!dir.path("data").exists());
     for round in 1..=2 {
         // The node could not start if `top` used the directory.
-        let (node, _) = serve(&dir);
+        let (node, _) = dir.serve("");
         dir.run_with_stdin(&format!("send log-{round}"), b"one\n").success();
         terminal.shows(&[&format!("1 Channels {round}"), &format!("log-{round}")]);
         node.signal("TERM");
@@ -277,7 +264,7 @@ fn wide_and_hostile_names_keep_the_columns_aligned() {
     let names =
         ["注文/東京", "a\u{202e}b", "e\u{301}e\u{301}", "👩\u{200d}🚀", "🇩🇪", "x", &long].map(str::to_owned);
     make(&dir, &names);
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     for size in [SMALL, LARGE] {
         let terminal = top(&dir, size, &address);
         let screen = terminal.until("seven channels with their rates", |screen| {
@@ -311,7 +298,7 @@ fn the_screen_adapts_to_a_new_size() {
     }
     let dir = TestDir::new();
     make(&dir, &numbered(40));
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let mut terminal = top(&dir, SMALL, &address);
     terminal.shows(&["log-000", "1-17 of 40"]);
     for (size, texts) in [
@@ -333,7 +320,7 @@ fn the_terminal_is_restored_after_a_key_and_after_signals() {
         return;
     }
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let program = env!("CARGO_BIN_EXE_netchan");
     for (way, code) in [("key", 0), ("ctrl-c", 130), ("TERM", 143), ("HUP", 143)] {
         let inner = format!("echo $$ > pid; exec {program} top {address}");
@@ -370,7 +357,7 @@ fn ctrl_z_suspends_and_fg_continues() {
         return;
     }
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let terminal = run(&dir, SMALL, "PS1='ready> ' bash --norc --noprofile -i", &[]);
     terminal.shows(&["ready>"]);
     terminal.write(&format!("{} top {address}", env!("CARGO_BIN_EXE_netchan")));
@@ -394,7 +381,7 @@ fn no_color_and_the_option_switch_colours_off() {
     }
     let dir = TestDir::new();
     make(&dir, &numbered(2));
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     // Escape codes of colours are 30 to 38 and 90 to 97.
     let has_colours = |terminal: &Terminal| {
         terminal.shows(&["log-001", "? help"]);
@@ -416,7 +403,7 @@ fn no_color_and_the_option_switch_colours_off() {
 #[test]
 fn without_a_terminal_the_error_suggests_once() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let done = dir.run(&format!("top {address}")).code(1);
     assert!(done.stderr.contains("not a terminal") && done.stderr.contains("--once"), "{}", done.stderr);
     assert!(done.stdout.is_empty());
@@ -440,7 +427,7 @@ fn once_prints_a_sample_as_text_or_json() {
         "{}",
         done.stderr
     );
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let reader = dir.spawn(&format!("recv {address}/log-002 --from earliest"));
     reader.wait_for_stdout(10);
     let lines = dir.run(&format!("top {address} --once --interval 100ms")).success().lines();
@@ -469,7 +456,7 @@ fn once_says_why_there_are_no_channels() {
     assert!(missing.stderr.starts_with("netchan: no node runs in "), "{}", missing.stderr);
     assert!(missing.stderr.contains("which is no data directory yet"), "{}", missing.stderr);
     assert!(!dir.path("data").exists());
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let last_line = |words: &str| dir.run(words).success().lines().pop();
     let none = last_line(&format!("top {address} --once --interval 100ms"));
     assert_eq!(none.as_deref(), Some("the node has no channels yet"));
@@ -481,8 +468,7 @@ fn once_says_why_there_are_no_channels() {
 fn a_wrong_token_ends_top_at_once() {
     let dir = TestDir::new();
     std::fs::write(dir.path("token"), "secret\n").unwrap();
-    let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token-file token");
-    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (_node, address) = dir.serve("--token-file token");
     let done = dir.run(&format!("top {address} --once --token wrong")).code(1);
     assert!(done.stderr.contains("token"), "{}", done.stderr);
     let terminal = run(&dir, SMALL, &format!("{} top {address}; cat", env!("CARGO_BIN_EXE_netchan")), &[]);

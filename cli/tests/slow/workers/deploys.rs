@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{payloads, records, send, serve};
+use super::{payloads, records};
 use crate::program::{TestDir, wait_until};
 
 /// It leaves an orphan that ends at once, and runs until its deploy lets it finish. Every other one handles SIGTERM, and fails then.
@@ -37,7 +37,7 @@ fn is_zombie(id: &Pid) -> bool {
 }
 
 fn deploy(dir: &TestDir, address: &str, number: usize) {
-    send(dir, &format!("{address}/q"), &["job"]);
+    dir.send_lines(&format!("{address}/q"), &["job"]);
     let work =
         format!("DEPLOY={number} exec {AS_PROCESS_ONE} netchan -v work {address}/q --retries 0 -- sh job");
     let mut worker = dir.spawn_command(dir.shell(&format!("echo $$ >pid; {work}")));
@@ -76,7 +76,7 @@ fn no_kind_of_stop_costs_a_job_an_attempt_and_process_one_leaves_no_zombie() {
     let deploys = std::env::var("NETCHAN_TEST_DEPLOYS").map_or(16, |count| count.parse().unwrap());
     let dir = TestDir::new();
     fs::write(dir.path("job"), JOB).unwrap();
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     (0..deploys).for_each(|number| deploy(&dir, &address, number));
 
     let results =
@@ -90,8 +90,8 @@ fn no_kind_of_stop_costs_a_job_an_attempt_and_process_one_leaves_no_zombie() {
 #[test]
 fn a_job_that_stops_its_worker_and_fails_is_dead_in_the_end() {
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
-    send(&dir, "q", &["poison"]);
+    let (_node, address) = dir.serve("");
+    dir.send_lines("q", &["poison"]);
     let work = format!(
         "netchan work {address}/q --retries 1 --retry-delay 0s -- sh -c 'kill $PPID; sleep 0.3; kill $$'"
     );

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, RwLock};
 use std::{fs, thread};
 
-use super::{exists, header, payloads, records, send, serve, work};
+use super::{exists, header, payloads, records, work};
 use crate::program::{TestDir, wait_until};
 
 /// Campaigns that run side by side, since they mostly wait.
@@ -75,7 +75,7 @@ fn one_fault(number: usize, node: &str, (link, through): &(Arc<Link>, String)) -
     let (dir, channel) = (TestDir::new(), format!("jobs{number}"));
     let (keyed, options) =
         (format!("{node}/{channel} --key-delimiter :"), "--by-key --lease 2s --retries 99 -j 3");
-    send(&dir, &keyed, &["a:old", "b:old", "a:new", "b:new"]);
+    dir.send_lines(&keyed, &["a:old", "b:old", "a:new", "b:new"]);
     let endless = format!("while {WRITE}; do sleep 0.2; done");
     let script = format!("grep -q last && exit; (setsid sh -c '{endless}' &); {endless}");
     let victim = work(&dir, &format!("{through}/{channel} {options}"), &script);
@@ -90,12 +90,12 @@ fn one_fault(number: usize, node: &str, (link, through): &(Arc<Link>, String)) -
         _ => {}
     }
     // The first of these may reach the worker long after another one has done it.
-    send(&dir, &keyed, &["c:old", "c:new"]);
+    dir.send_lines(&keyed, &["c:old", "c:new"]);
     work(&dir, &format!("{node}/{channel} {options} --no-follow"), WRITE).wait().success();
     drop(cut);
     if fault != 0 {
         victim.signal("CONT");
-        send(&dir, &format!("{keyed} --seal"), &["d:last"]);
+        dir.send_lines(&format!("{keyed} --seal"), &["d:last"]);
         victim.wait().success();
     }
     wait_for_no_process(&dir);
@@ -119,7 +119,7 @@ fn one_fault(number: usize, node: &str, (link, through): &(Arc<Link>, String)) -
 fn kills_and_cuts_leave_no_older_value_after_a_newer_one_and_no_process() {
     let faults = std::env::var("NETCHAN_TEST_FAULTS").map_or(LANES, |count| count.parse().unwrap());
     let dir = TestDir::new();
-    let (_node, address) = serve(&dir);
+    let (_node, address) = dir.serve("");
     let lanes = (0..LANES).map(|lane| {
         let (node, link) = (address.clone(), Link::to(address.clone()));
         thread::spawn(move || {
@@ -133,7 +133,7 @@ fn kills_and_cuts_leave_no_older_value_after_a_newer_one_and_no_process() {
 #[test]
 fn nothing_outlives_an_attempt_that_fails_or_times_out() {
     let dir = TestDir::new();
-    send(&dir, "jobs --seal", &["exit 1", "timeout 600 env -i sleep 600"]);
+    dir.send_lines("jobs --seal", &["exit 1", "timeout 600 env -i sleep 600"]);
     let script = "(trap '' TERM; setsid sleep 600 &); env -i sleep 600 & sh";
     work(&dir, "jobs --timeout 2s --retries 0 -j 2", script).wait().success();
     wait_for_no_process(&dir);
@@ -144,8 +144,8 @@ fn nothing_outlives_an_attempt_that_fails_or_times_out() {
 #[test]
 fn a_job_that_kills_its_worker_dies_without_its_neighbours() {
     let dir = TestDir::new();
-    let _node = serve(&dir);
-    send(&dir, "jobs --seal", &["a", "b", "poison", "c"]);
+    let _node = dir.serve("");
+    dir.send_lines("jobs --seal", &["a", "b", "poison", "c"]);
     let script = "read job; [ $job = poison ] && kill -9 $PPID; sleep 1; echo $job";
     let until_done = format!("until netchan work jobs -j 4 --retries 1 -- sh -c '{script}'; do :; done");
     dir.spawn_command(dir.shell(&until_done)).wait().success();
@@ -157,7 +157,7 @@ fn a_job_that_kills_its_worker_dies_without_its_neighbours() {
 #[test]
 fn a_stalled_reader_of_stderr_costs_no_job() {
     let dir = TestDir::new();
-    send(&dir, "jobs --seal", &["a", "b", "c"]);
+    dir.send_lines("jobs --seal", &["a", "b", "c"]);
     let stalled = "netchan work jobs -j 3 --by-key -- sh -c 'seq 90000 >&2; echo $NETCHAN_ATTEMPT' 2>&1 | (sleep 8; wc)";
     dir.spawn_command(dir.shell(stalled)).wait().success();
     assert_eq!(payloads(&dir, "jobs.results"), ["1".to_owned()].into());

@@ -8,13 +8,7 @@ use serde_json::Value;
 use crate::program::{Process, TestDir, wait_until};
 
 fn serve(dir: &TestDir, address: &str, seed: &str) -> Process {
-    let mut node = dir.spawn(&format!("serve --listen {address} --join {seed}"));
-    node.wait_for_line("serving");
-    node
-}
-
-fn send(dir: &TestDir, channel: &str, lines: &str) {
-    dir.run_with_stdin(&format!("send {channel} --listen none"), lines.as_bytes()).success();
+    dir.serve(&format!("--listen {address} --join {seed}")).0
 }
 
 fn work(dir: &TestDir, args: &str, script: &str) -> Process {
@@ -45,7 +39,7 @@ fn receivers_and_workers_keep_to_their_log_when_addresses_are_swapped() {
     let [first, a, b, here] = [(); 4].map(|()| TestDir::new());
     let [seed, x, y] = [(); 3].map(|()| netchan_suite::free_address().to_string());
     let _seed = serve(&first, &seed, &seed);
-    send(&a, "app", "a1\n");
+    a.send("app", "a1\n");
     let node_a = serve(&a, &x, &seed);
     let mut receiver = here.spawn(&format!("recv app --join {seed} --from earliest --cursor c"));
     let mut worker = work(&here, &format!("app --join {seed}"), "echo $(cat) >> done");
@@ -54,12 +48,12 @@ fn receivers_and_workers_keep_to_their_log_when_addresses_are_swapped() {
     wait_until("a job", || lines(&here, "fixed").pop());
     receiver.wait_for_stdout(3);
 
-    send(&b, "app", "b1\nb2\nb3\n");
+    b.send("app", "b1\nb2\nb3\n");
     let node_b = serve(&b, &y, &seed);
     receiver.wait_for_line_with(&["--all", &y]);
     worker.wait_for_line_with(&["--all", &y]);
     drop((node_a, node_b));
-    send(&a, "app", "a2\n");
+    a.send("app", "a2\n");
     let _b = serve(&b, &x, &seed);
     assert!(by_address.wait().code(1).stderr.contains("another node has this address"));
     let _a = serve(&a, &y, &seed);
@@ -79,11 +73,11 @@ fn a_position_a_cursor_and_a_group_lead_to_their_own_log() {
     // One of the two is not the first choice.
     let holders = [("a", &a, &seed), ("b", &b, &other)];
     for (name, dir, address) in holders {
-        send(dir, "app", &format!("{name}1\n"));
+        dir.send("app", &format!("{name}1\n"));
         recv(&format!("{address}/app --position {name}"));
         recv(&format!("{address}/app --cursor {name}"));
         here.run(&format!("work {address}/app --group g{name} --no-follow -- true")).success();
-        send(dir, "app", &format!("{name}2\n{name}3\n{name}4\n"));
+        dir.send("app", &format!("{name}2\n{name}3\n{name}4\n"));
     }
     wait_for_holders(&here, &seed, 2);
     for (name, ..) in holders {
@@ -102,11 +96,11 @@ fn a_position_a_cursor_and_a_group_lead_to_their_own_log() {
     waiting.wait_for_line(&other);
     let _b = serve(&b, &netchan_suite::free_address().to_string(), &seed);
     assert_eq!(waiting.wait().success().lines(), ["b3"]);
-    send(&here, "app", "of this machine\n");
+    here.send("app", "of this machine\n");
     assert_eq!(recv("app --position b"), ["b4"]);
 
     a.run("rm app --yes").success();
-    send(&a, "app", "new\n");
+    a.send("app", "new\n");
     let failed = here.run(&format!("recv app --position a --join {seed}")).code(1).stderr;
     assert!(failed.contains("created again"), "{failed}");
 }
@@ -135,7 +129,7 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
     let send_round = |round: usize| {
         for (host, dir) in hosts.iter().enumerate() {
             let jobs = (0..JOBS).map(|job| format!("k{}:{round} {host} {job}\n", job % 12));
-            send(dir, "app --key-delimiter :", &jobs.collect::<String>());
+            dir.send("app --key-delimiter :", &jobs.collect::<String>());
         }
     };
     let wait_for_all = |field, value| hosts.iter().for_each(|dir| wait_for_group(dir, "app", field, value));
@@ -190,7 +184,7 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
 fn a_job_that_waits_in_a_killed_worker_has_lost_no_attempt() {
     let (dir, address) = (TestDir::new(), netchan_suite::free_address().to_string());
     let _node = serve(&dir, &address, &address);
-    ["jobs/a", "jobs/b", "jobs/c"].iter().for_each(|channel| send(&dir, channel, "job\n"));
+    ["jobs/a", "jobs/b", "jobs/c"].iter().for_each(|channel| dir.send(channel, "job\n"));
     let args = "jobs/* --in-turn --retries 0 --no-follow";
     work(&dir, args, "sleep 3; kill -9 $PPID").wait();
     work(&dir, args, "echo $NETCHAN_ATTEMPT >> done").wait().success();
@@ -206,14 +200,14 @@ fn no_follow_does_the_jobs_of_all_that_are_reached_and_names_the_others() {
         work(&here, &format!("app --all --no-follow --join {seed}"), "echo $NETCHAN_CHANNEL >> done").wait()
     };
     assert!(run().code(1).stderr.contains("no channel app"));
-    send(&a, "app", "1\n");
-    send(&b, "app --partitions 2", "2\n3\n");
+    a.send("app", "1\n");
+    b.send("app --partitions 2", "2\n3\n");
     wait_for_holders(&here, &seed, 2);
     run().success();
     assert_eq!(BTreeSet::from_iter(lines(&here, "done")), ["app", "app@0", "app@1"].map(String::from).into());
     node_b.signal("TERM");
     node_b.wait();
-    send(&a, "app", "4\n");
+    a.send("app", "4\n");
     assert!(run().code(1).stderr.contains(&other));
     assert_eq!(lines(&here, "done").len(), 4);
 }
@@ -222,7 +216,7 @@ fn no_follow_does_the_jobs_of_all_that_are_reached_and_names_the_others() {
 #[test]
 fn a_worker_ends_after_more_partitions_than_one_connection_carries() {
     let dir = TestDir::new();
-    send(&dir, "parts --partitions 130 --seal", &"job\n".repeat(130));
+    dir.send("parts --partitions 130 --seal", &"job\n".repeat(130));
     work(&dir, "parts -j 4", "echo $NETCHAN_CHANNEL").wait().success();
     let results = dir.run("recv parts.results --from earliest").success().lines();
     assert_eq!((results.len(), BTreeSet::from_iter(&results).len()), (130, 130));

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::{exists, header, info, payloads, records, send, serve, work};
+use super::{exists, header, info, payloads, records, work};
 use crate::program::{TestDir, wait_until};
 
 /// NC-WRK-087, NC-WRK-088
 #[test]
 fn jobs_that_are_deleted_before_the_first_worker_are_reported_and_dead_ones_are_kept() {
     let dir = TestDir::new();
-    send(&dir, "jobs --keep-records 2", &["job"; 20]);
+    dir.send_lines("jobs --keep-records 2", &["job"; 20]);
     let worked = dir.run("work jobs --no-follow --retries 0 -- false").code(3);
     assert!(worked.stderr.contains("offsets 0-"), "{}", worked.stderr);
     assert!(info(&dir, "jobs.dead")["retention"]["max_records"].is_null());
@@ -21,10 +21,10 @@ fn jobs_that_are_deleted_before_the_first_worker_are_reported_and_dead_ones_are_
 fn a_queue_deletes_jobs_only_when_all_groups_have_finished_them() {
     for limits in ["--keep-records 2", "--ceiling 8M"] {
         let (dir, job) = (TestDir::new(), "x".repeat(200_000));
-        let _node = serve(&dir);
-        send(&dir, &format!("jobs --queue {limits}"), &[]);
+        let _node = dir.serve("");
+        dir.send(&format!("jobs --queue {limits}"), "");
         dir.run("work jobs --group audit --no-follow -- true").success();
-        send(&dir, "jobs", &[job.as_str(); 20]);
+        dir.send_lines("jobs", &[job.as_str(); 20]);
         dir.run("work jobs --no-follow -- echo done").success();
         let [jobs, results] = ["jobs", "jobs.results"].map(|channel| info(&dir, channel));
         assert!(jobs["first"] == 0 && jobs["retention"]["queue"] == true, "{jobs}");
@@ -42,14 +42,14 @@ fn a_queue_deletes_jobs_only_when_all_groups_have_finished_them() {
 fn a_full_queue_without_a_group_refuses_jobs_until_workers_make_room() {
     for limits in ["--keep-records 2", "--when-full trim-oldest"] {
         let (dir, job) = (TestDir::new(), "x".repeat(200_000) + "\n");
-        let _node = serve(&dir);
+        let _node = dir.serve("");
         dir.run(&format!("create jobs --queue --ceiling 4M {limits}")).success();
         std::fs::write(dir.path("many"), job.repeat(40)).unwrap();
         dir.run("send jobs many --wait 0s").code(1);
         assert_eq!(info(&dir, "jobs")["first"], 0);
         dir.run("work jobs --no-follow -- true").success();
         wait_until("room", || (info(&dir, "jobs")["first"].as_u64() > Some(10)).then_some(()));
-        send(&dir, "jobs", &[&job]);
+        dir.send_lines("jobs", &[&job]);
         assert!(dir.run("set jobs --hold-cursors 1G").success().stderr.contains("no queue any more"));
     }
 }
@@ -58,7 +58,7 @@ fn a_full_queue_without_a_group_refuses_jobs_until_workers_make_room() {
 #[test]
 fn retries_wait_and_an_exit_code_ends_them() {
     let dir = TestDir::new();
-    send(&dir, "jobs --seal", &["exit 65", "exit 1"]);
+    dir.send_lines("jobs --seal", &["exit 65", "exit 1"]);
     let began = Instant::now();
     dir.run("work jobs --retries 2 --retry-delay 1s --no-retry-exit 2,65 -- sh").success();
     assert!(began.elapsed() >= Duration::from_secs(3));
@@ -72,7 +72,7 @@ fn delayed_jobs_run_at_their_time_also_after_a_restart() {
     let (dir, script) = (TestDir::new(), "touch $(cat).$NETCHAN_ATTEMPT");
     let began = Instant::now();
     for (job, delay) in [("tomorrow", "1d"), ("soon", "4s"), ("now", "0s")] {
-        send(&dir, &format!("jobs --delay {delay}"), &[job]);
+        dir.send_lines(&format!("jobs --delay {delay}"), &[job]);
     }
     for file in ["now.1", "soon.1"] {
         // The worker is the node too.
@@ -83,7 +83,7 @@ fn delayed_jobs_run_at_their_time_also_after_a_restart() {
     }
     assert!(began.elapsed() >= Duration::from_secs(4) && exists(&dir, "tomorrow.1").is_none());
 
-    send(&dir, "jobs.dead --delay 1d -H job=0 -H attempts=1 -H reason=none", &["again"]);
+    dir.send_lines("jobs.dead --delay 1d -H job=0 -H attempts=1 -H reason=none", &["again"]);
     dir.run("work jobs.dead --no-follow -- cat").success();
     assert_eq!(payloads(&dir, "jobs.dead.results"), ["again".to_owned()].into());
 }
@@ -92,9 +92,9 @@ fn delayed_jobs_run_at_their_time_also_after_a_restart() {
 #[test]
 fn delayed_jobs_and_the_backlog_of_a_key_do_not_hold_up_another_key() {
     let dir = TestDir::new();
-    send(&dir, "jobs --delay 1d", &vec!["later"; 70_000]);
-    send(&dir, "jobs --key big", &vec!["slow"; 20_000]);
-    send(&dir, "jobs --key small", &["quick"]);
+    dir.send_lines("jobs --delay 1d", &vec!["later"; 70_000]);
+    dir.send_lines("jobs --key big", &vec!["slow"; 20_000]);
+    dir.send_lines("jobs --key small", &["quick"]);
     let _worker = work(&dir, "jobs --by-key -j 2", "touch $(cat); sleep 600");
     wait_until("the job of the other key", || exists(&dir, "quick"));
     assert!(exists(&dir, "later").is_none());

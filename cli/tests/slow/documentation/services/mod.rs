@@ -16,7 +16,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::read_page;
-use crate::cursors::serve;
 use crate::program::{Process, Random, TestDir, wait_until};
 
 const PAGE: &str = "docs/services.md";
@@ -166,10 +165,6 @@ fn numbers(range: Range<usize>) -> Vec<String> {
     range.map(|number| number.to_string()).collect()
 }
 
-fn send(dir: &TestDir, arguments: &str, lines: &[String]) {
-    dir.run_with_stdin(&format!("send {arguments}"), (lines.join("\n") + "\n").as_bytes()).success();
-}
-
 /// The milliseconds between the sending of a job and its result.
 fn time_until_result(dir: &TestDir, data: &str, job: &str) -> u64 {
     let [sent, done]: [u64; 2] = ["mails", "mails.results"].map(|channel| {
@@ -209,14 +204,14 @@ fn a_delayed_job_outlasts_the_deploy_of_the_first_program() {
 #[test]
 fn deploys_on_one_data_directory_repeat_and_lose_nothing() {
     let (dir, hub_dir) = (TestDir::new(), TestDir::new());
-    let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
+    let (_hub, hub) = hub_dir.serve("");
     create_channels(&dir, "data");
     let mut old = start_service(&dir, "data", &hub);
-    send(&dir, "mails --delay 2s", &["later".to_owned()]);
+    dir.send_lines("mails --delay 2s", &["later".to_owned()]);
     for deploy in 0..4 {
         let load = numbers(deploy * 100..(deploy + 1) * 100);
-        send(&dir, "orders", &load);
-        send(&dir, "mails", &load);
+        dir.send_lines("orders", &load);
+        dir.send_lines("mails", &load);
         let new = start_service(&dir, "data", &hub);
         old.signal("TERM");
         std::mem::replace(&mut old, new).wait().success();
@@ -239,11 +234,11 @@ fn deploys_on_one_data_directory_repeat_and_lose_nothing() {
 #[test]
 fn an_instance_with_its_own_data_directory_ends_when_its_work_is_done() {
     let (dir, hub_dir) = (TestDir::new(), TestDir::new());
-    let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
+    let (_hub, hub) = hub_dir.serve("");
     let [old, new] = [("old", 0..200), ("new", 200..400)].map(|(data, orders)| {
         create_channels(&dir, data);
-        send(&dir, &format!("mails --delay 2s --data-dir {data}"), &[data.to_owned()]);
-        send(&dir, &format!("orders --data-dir {data}"), &numbers(orders));
+        dir.send_lines(&format!("mails --delay 2s --data-dir {data}"), &[data.to_owned()]);
+        dir.send_lines(&format!("orders --data-dir {data}"), &numbers(orders));
         start_service(&dir, data, &hub)
     });
     for (data, service) in [("old", old), ("new", new)] {
@@ -262,7 +257,7 @@ fn an_instance_with_its_own_data_directory_ends_when_its_work_is_done() {
 fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() {
     let dir = TestDir::new();
     let address = format!("127.0.0.1:{}", free_port());
-    let mut node = serve(&dir, &address).0;
+    let mut node = dir.serve(&format!("--listen {address}")).0;
     let database = open_shop(dir.path("shop.db"));
     database.execute_batch(&blocks("sql")[0]).unwrap();
 
@@ -274,7 +269,7 @@ fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() 
         thread::sleep(Duration::from_micros(random.below(5000)));
         if round % 3 == 2 {
             node.kill();
-            node = serve(&dir, &address).0;
+            node = dir.serve(&format!("--listen {address}")).0;
         }
         relay.kill();
     }
@@ -286,7 +281,7 @@ fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() 
 #[test]
 fn no_row_is_skipped_in_a_second_database_or_after_a_restore() {
     let hub_dir = TestDir::new();
-    let (_hub, hub) = serve(&hub_dir, "127.0.0.1:0");
+    let (_hub, hub) = hub_dir.serve("");
     let [create, renew] = <[String; 2]>::try_from(blocks("sql")).unwrap();
     let [first, second, restored] = [(); 3].map(|()| TestDir::new());
     let send_through = |dir: &TestDir, events: Range<usize>| {
@@ -323,7 +318,7 @@ fn the_command_of_the_container_keeps_its_records_over_a_stop() {
         let mut container = dir.spawn_command(dir.shell(&script));
         container.wait_for_line("serving");
         let target = format!("{address}/app --token-file token");
-        send(&dir, &target, &[run.to_string()]);
+        dir.send_lines(&target, &[run.to_string()]);
         assert_eq!(records(&dir, &target), numbers(0..run + 1));
         container.signal("TERM");
         container.wait().success();
