@@ -263,8 +263,18 @@ fn ranges_select_records_and_no_follow_ends_after_the_last_one() {
     let done = dir.run("recv x --from 7 --no-follow").code(1);
     assert!(done.stderr.contains('7'), "{}", done.stderr);
     let mut later = dir.spawn("recv x --until 2100-01-01 --from latest");
-    std::thread::sleep(Duration::from_millis(1));
-    assert!(later.is_running());
+    // Nothing shows when it has found the end, so records are sent until one is behind that.
+    wait_until("a record that was sent after the start", || {
+        assert!(later.is_running(), "{}", later.stderr());
+        dir.send("x", "later\n");
+        (!later.stdout().is_empty()).then_some(())
+    });
+    // One that does not follow could have printed a record too, but then it would have ended.
+    dir.send("x", "marker\n");
+    wait_until("the marker", || {
+        assert!(later.is_running(), "{}", later.stderr());
+        later.stdout().ends_with(b"later\nmarker\n").then_some(())
+    });
 }
 
 #[test]

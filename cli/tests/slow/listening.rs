@@ -9,7 +9,7 @@ use std::time::Duration;
 use netchan_proto::limits::MAX_HANDSHAKES;
 use netchan_proto::wire::{FRAME_HEADER_LEN, FrameHeader, Message, PREFACE, Relayed};
 
-use crate::program::{Process, TestDir};
+use crate::program::{Process, TestDir, is_missing};
 
 /// The address in a line of stderr.
 fn address(process: &mut Process, line: &str) -> String {
@@ -367,12 +367,17 @@ fn a_sender_reads_a_token_from_a_pipe_once() {
 
 #[test]
 fn serve_waits_for_a_sender_that_is_about_to_give_up_the_port() {
+    if is_missing("strace") {
+        return;
+    }
     let dir = TestDir::new();
     let mut sender = dir.spawn("-v send app /dev/null --serve --listen 127.0.0.1:0 --data-dir other");
     let address = address(&mut sender, "to receive from it").replace("/app", "");
-    let mut node = dir.spawn(&format!("serve --listen {address}"));
-    // Nothing shows that it has tried. If it has not yet, the test is only easier.
-    std::thread::sleep(Duration::from_millis(300));
+    // It waits without a word, so only its system calls show that it has found the port in use, and by which program.
+    let traced = format!("exec strace -D -f -qq -y -e trace=bind,close netchan serve --listen {address}");
+    let mut node = dir.spawn_command(dir.shell(&traced));
+    node.wait_for_line("EADDRINUSE");
+    node.wait_for_line(&format!("/proc/{}/cmdline", sender.child.id()));
     sender.kill();
     node.wait_for_line(&format!("on {address}"));
 }

@@ -30,7 +30,7 @@ fn line_count() -> u64 {
 /// Lines a second, slow line_count to kill a process in the middle of its work.
 const RATE: u64 = 100_000;
 
-/// Asserts that at least half of the kills hit a process at work: else the test shows nothing.
+/// Asserts that at least a quarter of the kills hit a process at work: else the test shows nothing.
 pub(crate) fn assert_interrupted(runs: u64) {
     println!("{runs} of {} were killed in the middle", kills());
     assert!(runs >= kills() / 4, "only {runs} of {} were killed in the middle", kills());

@@ -1,7 +1,6 @@
 //! Nodes, channels and their names.
 
 use std::fs;
-use std::time::Duration;
 
 use super::assert_says;
 use crate::program::{TestDir, wait_until};
@@ -10,13 +9,17 @@ use crate::program::{TestDir, wait_until};
 fn waiting_for_a_missing_channel_is_said_in_a_script_too() {
     let dir = TestDir::new();
     let (_node, _) = dir.serve("--listen none");
-    let quiet = dir.spawn("recv shpok --from earliest -q");
+    // These two end by their own clocks, so they have waited equally long, however late they have started.
+    let quiet = dir.spawn("recv shpok --from earliest --wait 3s -q");
+    let loud = dir.spawn("recv shpok --from earliest --wait 3s");
     let mut one = dir.spawn("recv shpok --from earliest");
     let mut many = dir.spawn("recv shpok/* --from earliest");
     one.wait_for_line("shpok: there is no such channel; waiting for one");
     many.wait_for_line("shpok/*: no channel matches; waiting for one");
-    std::thread::sleep(Duration::from_millis(500));
-    assert_eq!(quiet.kill().stderr, "");
+    assert_says(&loud.wait().code(1).stderr, &["waiting for one", "waited 3s"]);
+    let said = quiet.wait().code(1).stderr;
+    assert_says(&said, &["waited 3s"]);
+    assert_eq!(said.lines().count(), 1, "only the error: {said}");
 }
 
 #[test]
