@@ -7,7 +7,9 @@ use std::io::{BufRead, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Fails a test that hangs. Nothing here takes as long, even on a busy machine.
@@ -132,6 +134,38 @@ impl TestDir {
         (process, stdin)
     }
 
+    /// Starts `netchan ARGS` on an input that does not end by itself, so the process is at work whenever the test acts.
+    ///
+    /// `line` makes the line with a number, without its newline. The rate keeps the data small; a busy machine may stay below it.
+    pub(crate) fn spawn_endless(
+        &self,
+        args: &str,
+        lines_per_second: u64,
+        line: impl Fn(u64) -> String + Send + 'static,
+    ) -> (Process, EndlessInput) {
+        let (process, mut stdin) = self.spawn_piped(args);
+        let is_over = Arc::new(AtomicBool::new(false));
+        let must_end = Arc::clone(&is_over);
+        let writer = std::thread::spawn(move || {
+            let mut numbers = 0..;
+            let mut content = Vec::new();
+            let lines_per_milli = lines_per_second.div_ceil(1000) as usize;
+            while !must_end.load(Ordering::Relaxed) {
+                let written = content.len();
+                for number in numbers.by_ref().take(lines_per_milli) {
+                    writeln!(content, "{}", line(number)).unwrap();
+                }
+                if stdin.write_all(&content[written..]).is_err() {
+                    // The process was killed.
+                    break;
+                }
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            content
+        });
+        (process, EndlessInput { is_over, writer })
+    }
+
     /// Starts any command, with its stdout and stderr in files of this directory.
     pub(crate) fn spawn_command(&self, mut command: Command) -> Process {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
@@ -140,6 +174,21 @@ impl TestDir {
         command.stdout(File::create(&stdout).unwrap()).stderr(File::create(&stderr).unwrap());
         let line = format!("{command:?}");
         Process { child: command.spawn().unwrap(), stdout, stderr, line }
+    }
+}
+
+/// A thread that writes lines to a process until [`EndlessInput::end`], or until the process is gone.
+pub(crate) struct EndlessInput {
+    is_over: Arc<AtomicBool>,
+    writer: JoinHandle<Vec<u8>>,
+}
+
+impl EndlessInput {
+    /// Closes the input, and returns all its lines. A process that was killed has read only the first of them.
+    pub(crate) fn end(self) -> Vec<u8> {
+        self.is_over.store(true, Ordering::Relaxed);
+        wait_until("the input to be read", || self.writer.is_finished().then_some(()));
+        self.writer.join().unwrap()
     }
 }
 
@@ -213,6 +262,28 @@ impl Process {
         address.unwrap_or_default().to_owned()
     }
 
+    /// The number of durable records that `send --acks` has reported so far.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        last_ack(&self.stdout())
+    }
+
+    /// Waits until the count that `reported` reads has grown by a drawn number from 1 to `most`.
+    ///
+    /// The process must not run out of work meanwhile: give it an input that never ends. Fails if it exits.
+    pub(crate) fn wait_for_progress(
+        &mut self,
+        random: &mut Random,
+        most: u64,
+        mut reported: impl FnMut(&Process) -> u64,
+    ) {
+        let count = reported(self) + 1 + random.below(most);
+        wait_until(&format!("{} to reach {count}", self.line), || {
+            let is_reached = reported(self) >= count;
+            assert!(self.is_running(), "{} has ended: {}", self.line, self.stderr());
+            is_reached.then_some(())
+        });
+    }
+
     /// Waits until it has written at least `bytes` to stdout, and returns them all.
     pub(crate) fn wait_for_stdout(&self, bytes: usize) -> Vec<u8> {
         wait_until(&format!("{} to write {bytes} bytes", self.line), || {
@@ -250,6 +321,11 @@ impl Output {
         self.code(0)
     }
 
+    /// The number of durable records that `send --acks` has reported.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        last_ack(&self.stdout)
+    }
+
     /// Stdout, which must be UTF-8.
     pub(crate) fn text(&self) -> String {
         String::from_utf8(self.stdout.clone()).unwrap()
@@ -259,6 +335,14 @@ impl Output {
     pub(crate) fn lines(&self) -> Vec<String> {
         self.stdout.lines().map(Result::unwrap).collect()
     }
+}
+
+/// The last number in the output of `send --acks`, or 0.
+fn last_ack(acks: &[u8]) -> u64 {
+    // The last line may be written in part.
+    let whole = acks.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
+    let text = std::str::from_utf8(&acks[..whole]).unwrap();
+    text.lines().next_back().map_or(0, |line| line.parse().unwrap())
 }
 
 /// Whether a line of `text` contains all `parts`.
@@ -317,6 +401,14 @@ impl Random {
     pub(crate) fn below(&mut self, below: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % below
+    }
+
+    /// Sleeps for a drawn time, so that a kill also meets steps that report nothing, such as a start or a sync.
+    ///
+    /// The time may be zero, so no assertion can rely on what happens meanwhile.
+    pub(crate) fn pause(&mut self, most: Duration) {
+        let micros = self.below(most.as_micros() as u64);
+        std::thread::sleep(Duration::from_micros(micros));
     }
 }
 

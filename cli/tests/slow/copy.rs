@@ -3,13 +3,12 @@
 //! By default 20 kills. NETCHAN_KILLS=300 makes a long run.
 
 use std::fs;
-use std::time::Duration;
 
 use netchan_suite::free_port;
 
 use crate::damage::{flip_bit, segment};
 use crate::program::{Process, Random, TestDir, assert_same, wait_until};
-use crate::sigkill::{assert_interrupted, kills, numbered};
+use crate::sigkill::{kills, numbered, numbered_line, wait_for_kill};
 
 /// All records with their offsets, keys and headers, but without their times.
 fn records(dir: &TestDir, channel: &str) -> Vec<u8> {
@@ -180,14 +179,23 @@ fn a_copy_is_exact_although_the_command_and_both_nodes_are_killed() {
     numbered(&dir, "input", kills() * 4_000);
     let serve =
         |data: &str, port: u16| dir.spawn(&format!("serve --data-dir {data} --listen 127.0.0.1:{port}"));
-    dir.run("send x input --seal --data-dir a").success();
+    // The copy begins with a backlog, and then follows a channel that grows until the kills are over.
+    dir.run("send x input --data-dir a").success();
     let (mut source, mut target) = (serve("a", from), serve("b", to));
     let command = format!("copy 127.0.0.1:{from}/x 127.0.0.1:{to}/x --seal --follow");
     let mut copy = dir.spawn(&command);
-    let mut middle = 0;
+    let send = format!("send 127.0.0.1:{from}/x --seal");
+    let (sender, input) = dir.spawn_endless(&send, 10_000, |number| numbered_line("more", number));
+    let mut copied = 0;
     for _ in 0..kills() {
-        std::thread::sleep(Duration::from_micros(random.below(100_000)));
-        middle += u64::from(copy.is_running());
+        wait_for_kill(&mut copy, &mut random, 2_000, |_| {
+            // There is no answer while the target starts, or before it has the channel.
+            let info = dir.run(&format!("info 127.0.0.1:{to}/x --json")).stdout;
+            if let Ok(info) = serde_json::from_slice::<serde_json::Value>(&info) {
+                copied = info["next"].as_u64().unwrap();
+            }
+            copied
+        });
         match random.below(3) {
             0 => {
                 source.kill();
@@ -203,8 +211,9 @@ fn a_copy_is_exact_although_the_command_and_both_nodes_are_killed() {
             }
         }
     }
+    input.end();
+    sender.wait().success();
     copy.wait().success();
-    assert_interrupted(middle);
     let all = |port: u16| records(&dir, &format!("127.0.0.1:{port}/x"));
     assert_same(&all(to), &all(from), "the copy");
 }

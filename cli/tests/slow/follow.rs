@@ -19,7 +19,7 @@ use netchan_proto::{AsRecord, ChannelName, Epoch, LogOptions, Offset, ProducerId
 use netchan_suite::free_port;
 
 use crate::program::{Process, Random, TestDir, assert_same, has_line_with, wait_until};
-use crate::sigkill::{kill_randomly, kills};
+use crate::sigkill::{kill_sender, kills};
 
 /// Rotated files that are kept.
 const ROTATED: usize = 60;
@@ -140,7 +140,7 @@ fn each_line_of_a_rotated_log_arrives_once_although_its_sender_is_killed() {
     let dir = TestDir::new();
     let mut random = Random(0x666f_6c6c);
     each_line_arrives_once(&dir, "app", |_, sender| {
-        kill_randomly(sender, None, &mut random);
+        kill_sender(sender, &mut random, 200);
     });
 }
 
@@ -153,7 +153,7 @@ fn each_line_of_a_rotated_log_reaches_another_node_once_although_both_are_killed
     let mut node = Some(serve());
     each_line_arrives_once(&dir, &format!("{address}/app"), |number, sender| {
         if number % 2 == 0 {
-            kill_randomly(sender, None, &mut random);
+            kill_sender(sender, &mut random, 200);
             return;
         }
         sender.wait_for_stdout(1);
@@ -161,7 +161,7 @@ fn each_line_of_a_rotated_log_reaches_another_node_once_although_both_are_killed
         node = Some(serve());
         let before = sender.stdout().len();
         wait_until("the sender to go on", || (sender.stdout().len() > before).then_some(()));
-        kill_randomly(sender, None, &mut random);
+        kill_sender(sender, &mut random, 200);
     });
 }
 

@@ -8,57 +8,58 @@ use std::time::Duration;
 
 use netchan_suite::free_port;
 
-use crate::program::{Output, Process, Random, TestDir, assert_same, wait_until};
+use crate::program::{EndlessInput, Output, Process, Random, TestDir, assert_same, wait_until};
 
 pub(crate) fn kills() -> u64 {
     std::env::var("NETCHAN_KILLS").ok().and_then(|count| count.parse().ok()).unwrap_or(20)
 }
 
+/// Lines a second of an input that never ends.
+const RATE: u64 = 50_000;
+
+/// The most records that a process handles before it is killed.
+const MAX_PROGRESS: u64 = 2_500;
+
+/// A line without its newline. The lengths vary, so that records end anywhere in a write.
+pub(crate) fn numbered_line(name: &str, number: u64) -> String {
+    format!("{name} line {number} {}", "x".repeat(number as usize % 90))
+}
+
 /// Writes a file of numbered lines, and returns its content.
 pub(crate) fn numbered(dir: &TestDir, name: &str, lines: u64) -> Vec<u8> {
-    let content: String =
-        (0..lines).map(|line| format!("{name} line {line} {}\n", "x".repeat(line as usize % 90))).collect();
+    let content: String = (0..lines).map(|number| numbered_line(name, number) + "\n").collect();
     fs::write(dir.path(name), &content).unwrap();
     content.into_bytes()
 }
 
-/// The number of lines that takes longer to send than all kills, at `RATE`.
-fn line_count() -> u64 {
-    kills() * 10_000
+/// Starts `netchan send ARGS` on numbered lines that never end.
+fn send_endless(dir: &TestDir, args: &str) -> (Process, EndlessInput) {
+    dir.spawn_endless(&format!("send {args}"), RATE, |number| numbered_line("input", number))
 }
 
-/// Lines a second, slow line_count to kill a process in the middle of its work.
-const RATE: u64 = 100_000;
-
-/// Asserts that at least a quarter of the kills hit a process at work: else the test shows nothing.
-pub(crate) fn assert_interrupted(runs: u64) {
-    println!("{runs} of {} were killed in the middle", kills());
-    assert!(runs >= kills() / 4, "only {runs} of {} were killed in the middle", kills());
+fn count_lines(text: &[u8]) -> u64 {
+    text.iter().filter(|&&byte| byte == b'\n').count() as u64
 }
 
-/// The last number that `send --acks` wrote: that of durable records.
-fn acknowledged(acks: &[u8]) -> u64 {
-    let whole = acks.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
-    let text = std::str::from_utf8(&acks[..whole]).unwrap();
-    text.lines().last().map_or(0, |line| line.parse().unwrap())
-}
-
-/// Kills a process at a random moment. One of four may be killed right after its start, the others only after they wrote output:
-/// a slow machine would else kill all of them before they begin. `file` is the output, with its length before the start; by
-/// default it is stdout.
-pub(crate) fn kill_randomly(process: Process, file: Option<(&Path, u64)>, random: &mut Random) -> Output {
-    let (file, before) = file.unwrap_or((&process.stdout, 0));
-    let file = file.to_owned();
-    kill_randomly_after(process, || fs::metadata(&file).is_ok_and(|metadata| metadata.len() > before), random)
-}
-
-/// The same, with a function that tells whether the process has written output.
-fn kill_randomly_after(mut process: Process, has_begun: impl Fn() -> bool, random: &mut Random) -> Output {
+/// Waits for the moment of a kill. Three of four come after [`Process::wait_for_progress`], so they hit work on any machine.
+/// The others do not wait for it, to meet the start and the recovery from the last kill, which report nothing.
+pub(crate) fn wait_for_kill(
+    process: &mut Process,
+    random: &mut Random,
+    most: u64,
+    reported: impl FnMut(&Process) -> u64,
+) {
     if random.below(4) > 0 {
-        wait_until("the process to do something", || (has_begun() || !process.is_running()).then_some(()));
+        process.wait_for_progress(random, most, reported);
     }
-    std::thread::sleep(Duration::from_micros(random.below(50_000)));
-    process.kill()
+    // Otherwise each kill would come right after a start or a report, and never late in the step that follows.
+    random.pause(Duration::from_millis(50));
+}
+
+/// Kills a `send --acks` at a random moment.
+pub(crate) fn kill_sender(mut sender: Process, random: &mut Random, most: u64) -> Output {
+    wait_for_kill(&mut sender, random, most, Process::acknowledged);
+    sender.kill()
 }
 
 #[test]
@@ -68,18 +69,13 @@ fn durable_records_of_killed_senders_are_there_once_in_order_and_reach_a_receive
     let mut random = Random(0x6b69_6c6c);
     let receiver = dir.spawn(&format!("recv 127.0.0.1:{port}/x --from earliest"));
     let mut durable = Vec::new();
-    let mut middle = 0;
     for round in 0..kills() {
         let name = format!("input{round}");
-        let content = numbered(&dir, &name, 10_000);
-        let killed = kill_randomly(
-            dir.spawn(&format!("send x {name} --acks --rate 100000 --listen 127.0.0.1:{port}")),
-            None,
-            &mut random,
-        );
-        let acknowledged = acknowledged(&killed.stdout);
-        middle += u64::from(acknowledged > 0 && acknowledged < 10_000);
-        durable.push((name, content, acknowledged));
+        let prefix = name.clone();
+        let args = format!("send x --acks --listen 127.0.0.1:{port}");
+        let (sender, input) = dir.spawn_endless(&args, RATE, move |number| numbered_line(&prefix, number));
+        let acknowledged = kill_sender(sender, &mut random, MAX_PROGRESS).acknowledged();
+        durable.push((name, input.end(), acknowledged));
     }
     dir.run(&format!("send x --seal --listen 127.0.0.1:{port} -v")).success();
     let server = dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
@@ -87,7 +83,6 @@ fn durable_records_of_killed_senders_are_there_once_in_order_and_reach_a_receive
     let received = receiver.wait().success().stdout;
     server.kill();
     assert_same(&received, &log, "the receiver that was never restarted");
-    assert_interrupted(middle);
 
     // The log has the beginning of each input, with at least the acknowledged lines.
     let mut rest = &log[..];
@@ -114,75 +109,67 @@ fn durable_records_of_killed_senders_are_there_once_in_order_and_reach_a_receive
 fn a_file_sent_with_resume_arrives_once_although_its_sender_is_killed() {
     let dir = TestDir::new();
     let mut random = Random(0x7265_7375);
-    let content = numbered(&dir, "input", line_count());
-    let mut middle = 0;
+    // Only a file can be resumed, and a file ends. At this rate it lasts many times longer than all rounds.
+    let content = numbered(&dir, "input", kills().max(10) * 10_000);
     for _ in 0..kills() {
-        let sender = dir.spawn(&format!("send x input --resume --acks --rate {RATE} --listen none"));
-        middle += u64::from(!kill_randomly(sender, None, &mut random).stdout.is_empty());
+        kill_sender(dir.spawn("send x input --resume --acks --rate 10000"), &mut random, 500);
     }
     dir.run("send x input --resume --seal").success();
     assert_same(&dir.run("recv x --from earliest").success().stdout, &content, "the file");
-    assert_interrupted(middle);
 }
 
 #[test]
 fn a_sender_continues_after_its_node_was_killed_without_loss_or_duplicates() {
     let dir = TestDir::new();
     let mut random = Random(0x7075_626c);
-    let content = numbered(&dir, "input", line_count());
     let port = free_port();
-    let mut sender = dir.spawn(&format!("send 127.0.0.1:{port}/x input --rate {RATE} --acks --seal"));
+    let (mut sender, input) = send_endless(&dir, &format!("127.0.0.1:{port}/x --acks --seal"));
     let receiver = dir.spawn(&format!("recv 127.0.0.1:{port}/x --from earliest"));
-    let mut middle = 0;
     for _ in 0..kills() {
         let node = dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
-        let before = sender.stdout().len();
-        if random.below(4) > 0 {
-            let mut gets_on = || sender.stdout().len() > before || !sender.is_running();
-            wait_until("the sender to get on", || gets_on().then_some(()));
-        }
-        std::thread::sleep(Duration::from_micros(random.below(50_000)));
+        wait_for_kill(&mut sender, &mut random, MAX_PROGRESS, Process::acknowledged);
         node.kill();
-        middle += u64::from(sender.is_running());
     }
     let _node = dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
-    let done = sender.wait().success();
-    assert_eq!(acknowledged(&done.stdout), line_count());
+    let content = input.end();
+    assert_eq!(sender.wait().success().acknowledged(), count_lines(&content));
     assert_same(&receiver.wait().success().stdout, &content, "the receiver that was never restarted");
     assert_same(&dir.run("recv x --from earliest").success().stdout, &content, "the log");
-    assert_interrupted(middle);
 }
 
 #[test]
 fn a_sender_whose_node_was_killed_becomes_the_node() {
     let dir = TestDir::new();
-    let content = numbered(&dir, "input", 20_000);
+    let mut random = Random(0x6e6f_6465);
     let (node, _) = dir.serve("--listen none");
-    let sender = dir.spawn("send x input --rate 20000 --acks --listen none");
-    sender.wait_for_stdout(1);
+    let (mut sender, input) = send_endless(&dir, "x --acks");
+    sender.wait_for_progress(&mut random, MAX_PROGRESS, Process::acknowledged);
     node.kill();
-    assert_eq!(acknowledged(&sender.wait().success().stdout), 20_000);
-    assert_same(&dir.run("recv x --from earliest --no-follow").success().stdout, &content, "what was sent");
+    sender.wait_for_progress(&mut random, MAX_PROGRESS, Process::acknowledged);
+    let content = input.end();
+    assert_eq!(sender.wait().success().acknowledged(), count_lines(&content));
+    assert_same(&dir.received("x").stdout, &content, "what was sent");
 }
 
-/// Starts a sender that is slow line_count for receivers to be killed in the middle.
-fn slow_sender(dir: &TestDir) -> (Process, Vec<u8>) {
-    let content = numbered(dir, "input", line_count());
-    let sender = dir.spawn(&format!("send x input --seal --serve --rate {RATE} --listen none"));
+/// Starts a sender that holds the data directory, and seals its channel when the input is ended.
+fn serving_sender(dir: &TestDir) -> (Process, EndlessInput) {
+    let started = send_endless(dir, "x --seal --serve");
     wait_until("the channel to be there", || dir.run("info x").status.success().then_some(()));
-    (sender, content)
+    started
 }
 
 #[test]
 fn a_killed_receiver_with_a_position_repeats_at_most_one_write() {
     let dir = TestDir::new();
     let mut random = Random(0x706f_7369);
-    let (_sender, content) = slow_sender(&dir);
+    let (_sender, input) = serving_sender(&dir);
     let mut outputs = Vec::new();
     for _ in 0..kills() {
-        let receiver = dir.spawn("recv x --from earliest --position at");
-        outputs.push(kill_randomly(receiver, None, &mut random).stdout);
+        let mut receiver = dir.spawn("recv x --from earliest --position at");
+        wait_for_kill(&mut receiver, &mut random, MAX_PROGRESS, |receiver| count_lines(&receiver.stdout()));
+        outputs.push(receiver.kill().stdout);
     }
+    let content = input.end();
     outputs.push(dir.run("recv x --from earliest --position at").success().stdout);
     let mut expected = 0usize;
     for (run, output) in outputs.iter().enumerate() {
@@ -194,31 +181,24 @@ fn a_killed_receiver_with_a_position_repeats_at_most_one_write() {
         expected = expected.max(from + output.len());
     }
     assert_eq!(expected, content.len(), "everything was received");
-    assert_interrupted(outputs.iter().filter(|output| !output.is_empty()).count() as u64 - 1);
 }
 
 #[test]
 fn a_killed_receiver_with_position_and_output_repeats_nothing() {
     let dir = TestDir::new();
     let mut random = Random(0x6f75_7470);
-    let (_sender, content) = slow_sender(&dir);
+    let (_sender, input) = serving_sender(&dir);
     let output = dir.path("out");
-    let mut middle = 0;
-    let mut length = 0;
+    // Counting the lines of the whole file would take longer than writing more of them.
+    let bytes = |_: &Process| fs::metadata(&output).map_or(0, |metadata| metadata.len());
     for _ in 0..kills() {
-        kill_randomly(
-            dir.spawn("recv x --from earliest --position at --output out"),
-            Some((&output, length)),
-            &mut random,
-        );
-        let now = fs::metadata(&output).map_or(0, |metadata| metadata.len());
-        // Shorter, if it was cut back to the saved position.
-        middle += u64::from(now != length && now < content.len() as u64);
-        length = now;
+        let mut receiver = dir.spawn("recv x --from earliest --position at --output out");
+        wait_for_kill(&mut receiver, &mut random, 64 * MAX_PROGRESS, bytes);
+        receiver.kill();
     }
+    let content = input.end();
     dir.run("recv x --from earliest --position at --output out").success();
     assert_same(&fs::read(&output).unwrap(), &content, "the output");
-    assert_interrupted(middle);
 }
 
 #[test]
@@ -233,29 +213,31 @@ fn the_position_is_saved_before_the_first_record_is_written() {
     assert_eq!(fs::read(dir.path("out")).unwrap(), b"one\ntwo\n");
 }
 
-/// Creates a sealed channel, small line_count to run a command or write a file for each record. Returns its lines.
-fn short_channel(dir: &TestDir) -> Vec<String> {
-    let lines: Vec<String> = (0..kills() * 25).map(|line| format!("line {line}")).collect();
-    dir.run_with_stdin("send x --seal", (lines.join("\n") + "\n").as_bytes()).success();
-    lines
-}
-
 #[test]
 fn after_sigkill_the_command_runs_again_for_the_last_record_only() {
     let dir = TestDir::new();
     let mut random = Random(0x6578_6563);
-    let lines = short_channel(&dir);
     fs::write(dir.path("command"), "read -r line; echo \"$NETCHAN_OFFSET $line\" >> ran\n").unwrap();
     let words = "recv x --from earliest --position at --exec";
     let ran = dir.path("ran");
-    let mut middle = 0;
-    let mut length = 0;
+    // Commands are slow, so an input at any fixed rate could leave too many for the last run. This one stays a little ahead.
+    let mut lines = Vec::new();
+    let mut count_and_refill = || {
+        let count = count_lines(&fs::read(&ran).unwrap_or_default());
+        if (lines.len() as u64) < count + 50 {
+            let sent = lines.len();
+            lines.extend((sent..sent + 100).map(|line| format!("line {line}")));
+            dir.send_lines("x", &lines[sent..]);
+        }
+        count
+    };
     for _ in 0..kills() {
-        kill_randomly(dir.spawn_with(words, "sh ./command"), Some((&ran, length)), &mut random);
-        let now = fs::metadata(&ran).map_or(0, |metadata| metadata.len());
-        middle += u64::from(now > length);
-        length = now;
+        count_and_refill();
+        let mut receiver = dir.spawn_with(words, "sh ./command");
+        wait_for_kill(&mut receiver, &mut random, 20, |_| count_and_refill());
+        receiver.kill();
     }
+    dir.send("x --seal", "");
     dir.spawn_with(words, "sh ./command").wait().success();
     let ran = fs::read_to_string(&ran).unwrap();
     let mut next = 0;
@@ -270,7 +252,6 @@ fn after_sigkill_the_command_runs_again_for_the_last_record_only() {
     }
     assert_eq!(next, lines.len(), "all of them ran");
     assert!(again <= kills(), "{again} commands ran again after {} kills", kills());
-    assert_interrupted(middle);
 }
 
 /// Records of `--files` that may come again after a kill.
@@ -287,7 +268,10 @@ fn saved_offset(path: &Path) -> u64 {
 fn a_killed_receiver_leaves_no_partial_record_files() {
     let dir = TestDir::new();
     let mut random = Random(0x6469_7273);
-    let (_sender, content) = slow_sender(&dir);
+    // Far more than all rounds write, so that each receiver has a backlog. The channel is not sealed, so none of them ends.
+    let content = numbered(&dir, "input", kills().max(10) * 10_000);
+    let (_node, _) = dir.serve("--listen none");
+    dir.run("send x input").success();
     let words = "recv x --from earliest --position at --output records/ --files";
     let records = dir.path("records");
     fs::create_dir(&records).unwrap();
@@ -299,14 +283,19 @@ fn a_killed_receiver_leaves_no_partial_record_files() {
     };
     let mut lines = content.split(|&byte| byte == b'\n');
     let mut checked = 0;
-    let mut middle = 0;
     for _ in 0..kills() {
-        // Looks only at the next record's file: listing all of them takes longer than writing them.
-        let next = records.join(format!("{checked:020}"));
-        kill_randomly_after(dir.spawn(words), || next.exists(), &mut random);
+        // Looks only at the files of the next records: listing all of them takes longer than writing them.
+        let mut written = checked as u64;
+        let mut receiver = dir.spawn(words);
+        wait_for_kill(&mut receiver, &mut random, 500, |_| {
+            while records.join(format!("{written:020}")).exists() {
+                written += 1;
+            }
+            written
+        });
+        receiver.kill();
         // At any moment the files are complete, and none is missing between others.
         let names = whole();
-        middle += u64::from(names.len() > checked);
         for (offset, path) in names.iter().enumerate().skip(checked) {
             assert_eq!(path.file_name().unwrap().to_str().unwrap(), format!("{offset:020}"));
             assert_same(&fs::read(path).unwrap(), lines.next().unwrap(), "a record's file");
@@ -329,7 +318,6 @@ fn a_killed_receiver_leaves_no_partial_record_files() {
     }
     let parts = fs::read_dir(&records).unwrap().count() - names.len();
     assert_eq!(parts, 0, "partial files of killed runs are replaced");
-    assert_interrupted(middle);
 }
 
 #[test]

@@ -7,13 +7,12 @@ mod versions;
 
 use std::fs;
 use std::io::Write;
-use std::time::Duration;
 
 use netchan_suite::free_port;
 use rusqlite::Connection;
 
-use crate::program::{Output, Random, TestDir, wait_until};
-use crate::sigkill::{assert_interrupted, kills};
+use crate::program::{Output, Process, Random, TestDir, wait_until};
+use crate::sigkill::{kills, wait_for_kill};
 
 pub(crate) const LOAD: &str = "load orders shop.db --key-field id";
 
@@ -176,16 +175,20 @@ fn records_that_were_deleted_before_they_were_loaded_are_a_gap() {
 #[test]
 fn each_record_is_loaded_once_although_the_command_and_the_node_are_killed() {
     let dir = TestDir::new();
-    let (mut random, port, count) = (Random(0x6c6f_6164), free_port(), kills() * 200);
-    let input: String = (0..count).map(|n| format!("{{\"id\":{},\"n\":{n}}}\n", n % 7)).collect();
-    fs::write(dir.path("input"), &input).unwrap();
+    let mut random = Random(0x6c6f_6164);
+    let port = free_port();
     let serve = || dir.spawn(&format!("serve --data-dir node --listen 127.0.0.1:{port}"));
     let command = format!("load 127.0.0.1:{port}/orders shop.db --key-field id --follow -q");
-    let (mut node, mut load, mut middle) = (serve(), dir.spawn(&command), 0);
-    let sender = dir.spawn(&format!("send 127.0.0.1:{port}/orders input --seal --rate 2000"));
+    let mut node = serve();
+    let mut load = dir.spawn(&command);
+    let send = format!("send 127.0.0.1:{port}/orders --seal");
+    let (sender, input) = dir.spawn_endless(&send, 1_000, |n| format!("{{\"id\":{},\"n\":{n}}}", n % 7));
+    let loaded = |_: &Process| {
+        let count = select(&dir, "SELECT CAST(count(*) AS TEXT) FROM orders_versions");
+        count.first().map_or(0, |count| count.parse().unwrap())
+    };
     for _ in 0..kills() {
-        std::thread::sleep(Duration::from_micros(random.below(200_000)));
-        middle += u64::from(load.is_running());
+        wait_for_kill(&mut load, &mut random, 150, loaded);
         if random.below(4) == 0 {
             node.kill();
             node = serve();
@@ -194,9 +197,9 @@ fn each_record_is_loaded_once_although_the_command_and_the_node_are_killed() {
             load = dir.spawn(&command);
         }
     }
+    let input = String::from_utf8(input.end()).unwrap();
     sender.wait().success();
     load.wait().success();
-    assert_interrupted(middle);
     assert!(select(&dir, "SELECT body FROM orders_versions ORDER BY rowid").iter().eq(input.lines()));
     assert_eq!(select(&dir, "SELECT body FROM orders").len(), 7);
 }
