@@ -24,7 +24,7 @@
 use std::io::Write;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 mod minio;
 mod nats;
@@ -66,6 +66,19 @@ pub fn with_time_limit(scenario: fn()) {
     match is_done.recv_timeout(limit) {
         Err(RecvTimeoutError::Timeout) => panic!("the scenario hangs: it is still running after {limit:?}"),
         _ => running.unwrap().join().unwrap_or_else(|panicked| std::panic::resume_unwind(panicked)),
+    }
+}
+
+/// Polls a condition until it holds.
+///
+/// # Panics
+/// Panics if that takes longer than a scenario may.
+#[track_caller]
+pub fn wait_until(mut is_met: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_met() {
+        assert!(began.elapsed() < LIMIT, "the condition was not met within {LIMIT:?}");
+        thread::sleep(Duration::from_millis(5));
     }
 }
 

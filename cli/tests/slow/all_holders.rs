@@ -302,7 +302,7 @@ fn twenty_nodes_are_collected_exactly_through_200_kills_joins_and_swaps() {
             file.write_all(lines.concat().as_bytes()).unwrap();
         }
         sent += 10;
-        std::thread::sleep(Duration::from_millis(random.below(200)));
+        random.pause(Duration::from_millis(200));
         let [a, b] = [(); 2].map(|()| random.below(NODES as u64) as usize);
         let fault = match random.below(4) {
             _ if nodes[a].is_none() => {

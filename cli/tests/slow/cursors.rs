@@ -198,20 +198,22 @@ fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_an
              --log netchan_node::client::receiver=debug"
         );
         let mut receiver = dir.spawn(&words);
-        if random.below(8) > 0 {
+        if round % 4 == 0 {
+            // On a busy machine, no drawn moment may come after a commit.
+            wait_until("a commit", || answered(&receiver.stderr()).filter(|offset| *offset > stands));
+        } else if random.below(6) > 0 {
             wait_until("it to receive something", || {
                 (fs::metadata(&out).is_ok_and(|data| data.len() > 0) || !receiver.is_running()).then_some(())
             });
         }
-        // Sleeps, because the moment of the kill is to be random.
-        std::thread::sleep(Duration::from_micros(random.below(30_000)));
+        random.pause(Duration::from_millis(30));
         let err = match random.below(3) {
             0 => receiver.kill().stderr,
             1 => {
                 // The receiver keeps running, and continues with the next node.
                 node.kill();
                 (node, _) = dir.serve(&format!("--listen {address}"));
-                std::thread::sleep(Duration::from_micros(random.below(100_000)));
+                random.pause(Duration::from_millis(100));
                 receiver.kill().stderr
             }
             _ => {
@@ -245,7 +247,6 @@ fn after_sigkill_of_receiver_or_node_records_after_the_last_commit_come_again_an
         let _ = fs::remove_file(&out);
     }
     println!("{} kills: {moved} moved, {answers} were answered, {before_commit} lost a commit", kills());
-    // How many depends on how busy the machine is.
     assert!(moved >= kills() / 12 && answers >= kills() / 12);
     // With few kills, all of them may happen right after a commit.
     assert!(before_commit >= kills() / 12 || kills() < 100);
@@ -346,13 +347,18 @@ fn after_sigkill_the_channels_of_a_pattern_continue_at_their_cursors() {
         ));
         let files = NAMES.map(|name| dir.path(&format!("round.{round}/logs/{name}.log")));
         wait_until("it to receive something", || files[0].exists().then_some(()));
-        // Sleeps, because the moment of the kill is to be random.
-        std::thread::sleep(Duration::from_micros(random.below(30_000)));
+        if round % 4 == 1 {
+            // On a busy machine, no drawn moment may come after a commit.
+            wait_until("a commit", || {
+                (shown(&dir, "logs/a w")["offset"].as_u64().unwrap() > stands[0]).then_some(())
+            });
+        }
+        random.pause(Duration::from_millis(30));
         if random.below(3) == 0 {
             // The receiver continues with the next node.
             node.kill();
             (node, _) = dir.serve(&format!("--listen {address}"));
-            std::thread::sleep(Duration::from_micros(random.below(100_000)));
+            random.pause(Duration::from_millis(100));
         }
         receiver.kill();
         // A commit of the killed receiver may still be on its way. Taking the cursors ends that.
@@ -365,6 +371,8 @@ fn after_sigkill_the_channels_of_a_pattern_continue_at_their_cursors() {
             let now = shown(&dir, &format!("logs/{name} w"))["offset"].as_u64().unwrap();
             assert!((*stands..=*stands + whole).contains(&now), "round {round}: {name} {stands} to {now}");
             moved += u64::from(now > *stands);
+            // Each round has the same backlog, however much a fast machine has received.
+            dir.send(&format!("logs/{name}"), &numbers(*stands + lines..now + lines));
             *stands = now;
         }
         fs::remove_dir_all(dir.path(&format!("round.{round}"))).unwrap();
@@ -372,7 +380,7 @@ fn after_sigkill_the_channels_of_a_pattern_continue_at_their_cursors() {
     assert!(moved >= kills() / 12, "{moved}");
     let rest =
         dir.run(&format!("recv {address}/logs/* --cursor w --no-follow")).success().lines().len() as u64;
-    assert_eq!(rest, stands.iter().map(|stands| lines - stands).sum::<u64>());
+    assert_eq!(rest, NAMES.len() as u64 * lines);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
     let load = Load::start(&address);
     for kill in 0..kills {
         load.wait_for_rounds(&dir);
-        std::thread::sleep(Duration::from_micros(random.below(30_000)));
+        random.pause(Duration::from_millis(30));
         node.kill();
         if kill % 10 == 0 {
             dir.run("verify").success();
@@ -99,7 +99,7 @@ fn no_acknowledged_record_is_lost_or_doubled_by_kills() {
         if random.below(3) == 0 {
             // Perhaps in the checkpoint that follows a start.
             let starting = dir.spawn("serve --listen none");
-            std::thread::sleep(Duration::from_micros(random.below(60_000)));
+            random.pause(Duration::from_millis(60));
             starting.kill();
         }
         node = dir.serve(&format!("--listen {address}")).0;

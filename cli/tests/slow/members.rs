@@ -28,9 +28,10 @@ fn channels_are_received_by_name_alone_whichever_side_starts_first() {
     let (_first, seed) = serve(&first, "");
     let (_second, _) = serve(&second, &format!("--join {seed}"));
     // Through this machine's node, which is a member; and through a member of another machine.
-    let early = second.spawn("recv my_log -n 1 --from earliest --token secret");
-    let away = elsewhere.spawn(&format!("recv my_log -n 1 --from earliest --join {seed} --token secret"));
-    std::thread::sleep(Duration::from_millis(500));
+    let mut early = second.spawn("recv my_log -n 1 --from earliest --token secret");
+    let mut away = elsewhere.spawn(&format!("recv my_log -n 1 --from earliest --join {seed} --token secret"));
+    early.wait_for_line("waiting for one");
+    away.wait_for_line("waiting for one");
     first.run_with_stdin("send my_log", b"hello\n").success();
     assert_eq!(early.wait().success().stdout, b"hello\n");
     assert_eq!(away.wait().success().stdout, b"hello\n");
@@ -398,13 +399,14 @@ fn a_receiver_stays_with_its_node_though_another_has_the_same_name() {
     for (host, line) in hosts.iter().zip(["0\n", "1\n"]) {
         host.run_with_stdin("send temp", line.as_bytes()).success();
     }
-    let receiver = hosts[2].spawn("recv temp --from earliest --token secret");
+    let mut receiver = hosts[2].spawn("recv temp --from earliest --token secret");
     receiver.wait_for_stdout(2);
     let used = usize::from(receiver.stdout() == b"1\n");
     let (nodes, addresses) = ([Some(seed_node), Some(other_node)], [seed, other]);
     let [mut first, mut second] = nodes;
     [&mut first, &mut second][used].take().unwrap().kill();
-    std::thread::sleep(Duration::from_secs(1));
+    // It says so only after several attempts, in which it could have turned to the other node.
+    receiver.wait_for_line("retrying");
     let (_again, _) = hosts[used].serve(&format!("--token secret --listen {}", addresses[used]));
     hosts[used].run_with_stdin("send temp", b"more\n").success();
     receiver.wait_for_stdout(7);

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use crate::program::{Output, TestDir, wait_until};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{OFlags, fcntl_setfl};
 
 fn text(dir: &TestDir, name: &str) -> String {
@@ -63,10 +64,13 @@ fn a_non_blocking_stdout_gets_all_records() {
     let (mut reader, writer) = std::io::pipe().unwrap();
     fcntl_setfl(&writer, OFlags::NONBLOCK).unwrap();
     let mut command = dir.netchan("recv x --from earliest --no-follow");
-    let mut child = command.stdout(writer).spawn().unwrap();
+    let mut child = command.stdout(writer.try_clone().unwrap()).spawn().unwrap();
     drop(command);
-    // The pipe is full before anybody reads.
-    std::thread::sleep(Duration::from_millis(300));
+    wait_until("the pipe to be full", || {
+        let ready = poll(&mut [PollFd::new(&writer, PollFlags::OUT)], Some(&Timespec::default())).unwrap();
+        (ready == 0).then_some(())
+    });
+    drop(writer);
     let mut received = String::new();
     reader.read_to_string(&mut received).unwrap();
     assert!(received == lines, "{} of {} bytes", received.len(), lines.len());
@@ -305,8 +309,8 @@ fn a_pattern_that_nothing_matches_is_waited_for_as_long_as_asked() {
         assert!(started.elapsed() >= Duration::from_secs(1), "{words}: {}", done.stderr);
         assert!(done.stderr.contains("no channel matches; waited 1s"), "{words}: {}", done.stderr);
     }
-    let waiting = dir.spawn("recv new/* --wait 30s --no-follow");
-    std::thread::sleep(Duration::from_millis(300));
+    let mut waiting = dir.spawn("recv new/* --wait 3m --no-follow");
+    waiting.wait_for_line("no channel matches; waiting for one");
     dir.send("new/a", "one\n");
     // It ends at the end of the new channel, whether or not the record is there yet.
     waiting.wait().success();

@@ -283,7 +283,7 @@ fn hosts_retire_and_lose_their_disks_while_the_collector_is_killed() {
         let hosts: Vec<_> = (0..10).map(|_| scope.spawn(live)).collect();
         for kill in 1..=count / 10 {
             wait_until("ten more hosts", || (next.load(Ordering::Relaxed) >= 10 * kill).then_some(()));
-            std::thread::sleep(Duration::from_millis(random.below(2000)));
+            random.pause(Duration::from_secs(2));
             collector.child.kill().unwrap();
             collector.child.wait().unwrap();
             assert!(!collector.stderr().contains("are lost"), "{}", collector.stderr());

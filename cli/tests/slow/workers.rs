@@ -9,6 +9,7 @@ mod queues;
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -35,6 +36,19 @@ fn payloads(dir: &TestDir, channel: &str) -> BTreeSet<String> {
 
 fn exists(dir: &TestDir, name: &str) -> Option<()> {
     dir.path(name).exists().then_some(())
+}
+
+/// The process ID that a command has written to a file, once the line is complete.
+fn written_pid(dir: &TestDir, name: &str) -> Option<u32> {
+    fs::read_to_string(dir.path(name)).ok()?.strip_suffix('\n')?.parse().ok()
+}
+
+/// Waits until a process is gone, or is a zombie: in a container, nothing may collect an orphan.
+fn wait_for_end(pid: u32) {
+    wait_until("the process to be killed", || {
+        let state = Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output().unwrap().stdout;
+        matches!(state.trim_ascii().first(), None | Some(b'Z')).then_some(())
+    });
 }
 
 fn info(dir: &TestDir, channel: &str) -> Value {
@@ -124,15 +138,18 @@ fn a_job_that_fails_too_often_is_moved_to_the_dead_ones_with_the_reason() {
 
 #[test]
 fn a_command_that_takes_too_long_is_killed_with_what_it_has_started() {
-    let dir = TestDir::new();
-    dir.send_lines("jobs --seal", &["a"]);
-    // The shell waits for its child, which would write the file.
-    let script = "(sleep 2; touch late) & wait";
-    work(&dir, "jobs --retries 0 --timeout 200ms", script).wait().success();
-    let dead = records(&dir, "jobs.dead");
-    assert_eq!(header(&dead[0], "reason"), "the command took longer than 200ms");
-    std::thread::sleep(std::time::Duration::from_secs(2)); // the child would have written by now
-    assert!(exists(&dir, "late").is_none());
+    // The child would outlast the wait for its end.
+    let script = "sleep 300 & echo $! > child; wait";
+    // On a busy machine the time may be over before the shell has a child. Such a run shows nothing.
+    let child = wait_until("a command that has started a child", || {
+        let dir = TestDir::new();
+        dir.send_lines("jobs --seal", &["a"]);
+        work(&dir, "jobs --retries 0 --timeout 200ms", script).wait().success();
+        let dead = records(&dir, "jobs.dead");
+        assert_eq!(header(&dead[0], "reason"), "the command took longer than 200ms");
+        written_pid(&dir, "child")
+    });
+    wait_for_end(child);
 }
 
 #[test]
@@ -223,19 +240,18 @@ fn a_stopped_worker_finishes_what_it_has_and_a_second_signal_kills_the_command()
         worker.wait().success();
         assert_eq!(payloads(&dir, &format!("{jobs}.results")), ["1".to_owned()].into());
 
-        let script = "read job; touch again.$NETCHAN_CHANNEL; sleep 4; touch late.$NETCHAN_CHANNEL";
+        let script = "read job; echo $$ > again.$NETCHAN_CHANNEL; sleep 300; true";
         let mut worker = work(&dir, &format!("{jobs} -v"), script);
-        wait_until("the second command", || exists(&dir, &format!("again.{jobs}")));
+        let command = wait_until("the second command", || written_pid(&dir, &format!("again.{jobs}")));
         worker.signal(signal);
         worker.wait_for_line("finishing 1 job");
         std::thread::sleep(std::time::Duration::from_millis(500)); // or it would be the same request
         worker.signal(signal);
         worker.wait().code(code);
+        wait_for_end(command);
         let group = &info(&dir, &jobs)["groups"][0];
         assert_eq!((&group["workers"], &group["open"], &group["waiting"]), (&0.into(), &0.into(), &2.into()));
     }
-    std::thread::sleep(std::time::Duration::from_secs(4)); // the commands would have written by now
-    assert!(exists(&dir, "late.jobs-TERM").or(exists(&dir, "late.jobs-INT")).is_none());
 }
 
 #[test]

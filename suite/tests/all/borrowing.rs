@@ -4,27 +4,19 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, sleep};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netchan_node::api::prelude::{NewRecord, Start};
 use netchan_node::{ErrorKind, Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::{TestRuntime, free_address};
+use netchan_suite::{TestRuntime, free_address, wait_until};
 use netchan_tokio::Tokio;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
 fn shared<Rt: TestRuntime>(dir: &Path) -> NodeBuilder<Rt> {
     Node::builder().data_dir(dir).shared(true)
-}
-
-fn wait_until(is_met: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_met() {
-        assert!(began.elapsed() < DEADLINE, "it has not happened");
-        sleep(Duration::from_millis(10));
-    }
 }
 
 fn take_over(builder: NodeBuilder<Std>) -> Node<Std> {

@@ -8,7 +8,7 @@ use netchan_node::api::prelude::{Side, Start, TlsMode};
 use netchan_node::{ErrorKind, Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::{TestRuntime, free_address, with_time_limit};
+use netchan_suite::{TestRuntime, free_address, wait_until, with_time_limit};
 use netchan_tokio::Tokio;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -29,12 +29,6 @@ fn client() -> Node<Std> {
 
 fn publish(client: &Node<Std>, address: SocketAddr) {
     client.sender(format!("{address}/a")).open().unwrap().send("x").unwrap().durable().unwrap();
-}
-
-fn wait_until(is_met: impl Fn() -> bool) {
-    while !is_met() {
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 fn wait_until_closed(address: SocketAddr) {

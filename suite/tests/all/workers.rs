@@ -9,7 +9,7 @@ use netchan_node::api::{Job, Worker, WorkerBuilder};
 use netchan_node::{Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::TestRuntime;
+use netchan_suite::{TestRuntime, wait_until};
 use netchan_tokio::Tokio;
 use tempfile::TempDir;
 
@@ -87,7 +87,7 @@ fn workers_share_the_jobs_and_their_results_are_kept<Rt: TestRuntime>() {
             })
         })
         .collect();
-    std::thread::sleep(Duration::from_millis(100));
+    wait_until(|| !seen.lock().unwrap().is_empty());
     Rt::seal(&sender).unwrap();
     workers.into_iter().for_each(|worker| worker.join().unwrap().unwrap());
     let seen = seen.lock().unwrap();

@@ -2,11 +2,11 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netchan_node::api::prelude::{ErrorKind, NewRecord, PatternBuilder, PatternReceiver, Start};
 use netchan_node::{Node, NodeBuilder};
-use netchan_suite::TestRuntime;
+use netchan_suite::{TestRuntime, wait_until};
 
 /// A member in the directory `dir` below `root`. It passes connections on if another one holds that.
 fn member<Rt: TestRuntime>(root: &Path, dir: &str, seed: Option<&Node<Rt>>) -> Node<Rt> {
@@ -25,11 +25,7 @@ fn member<Rt: TestRuntime>(root: &Path, dir: &str, seed: Option<&Node<Rt>>) -> N
 }
 
 fn wait_for<Rt: TestRuntime>(seed: &Node<Rt>, node: &Node<Rt>) {
-    let began = Instant::now();
-    while seed.members().unwrap().list().iter().all(|member| member.node != node.id()) {
-        assert!(began.elapsed() < Duration::from_secs(120), "the node has not joined");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    wait_until(|| seed.members().unwrap().list().iter().any(|member| member.node == node.id()));
 }
 
 fn send<Rt: TestRuntime>(node: &Node<Rt>, payload: &'static str) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netchan_node::api::prelude::{
     BucketMode, BucketOptions, BucketRole, Error, ErrorKind, NewRecord, Permissions, ProducerId, Settings,
@@ -12,7 +12,7 @@ use netchan_node::{Node, NodeBuilder};
 use netchan_store::bucket::{Bucket, Reply, Request, restore};
 use netchan_store::disk::RealDisk;
 use netchan_store_bucket::ObjectBucket;
-use netchan_suite::TestRuntime;
+use netchan_suite::{TestRuntime, wait_until};
 use tempfile::{TempDir, tempdir};
 
 /// One node's way to the bucket, which a test can cut.
@@ -72,15 +72,6 @@ fn app<Rt: TestRuntime>(node: &Node<Rt>) -> String {
 
 fn role<Rt: TestRuntime>(node: &Node<Rt>) -> BucketRole {
     node.own_bucket_status().unwrap().role
-}
-
-#[track_caller]
-fn wait_until(is_done: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_done() {
-        assert!(began.elapsed() < Duration::from_secs(90), "timed out");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 fn send<Rt: TestRuntime>(sender: &Rt::Sender, payload: &'static str) {

@@ -7,10 +7,14 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, SystemTime};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread::{self, JoinHandle};
+use std::time::SystemTime;
 
 use netchan_std::{ErrorKind, Node, Start};
+use netchan_suite::wait_until;
 
 /// For the child processes: what to be, and where. Without it, their test does nothing.
 const ROLE: &str = "NETCHAN_TEST_WORKER";
@@ -94,31 +98,33 @@ fn every_job_is_done_and_none_is_handed_out_after_its_answer_counts() {
     let port = netchan_suite::free_port();
     let mut programs = vec![Program::start("node", port, dir.path())];
     programs.extend((0..WORKERS).map(|number| Program::start(&number.to_string(), port, dir.path())));
-    let sending = thread::spawn(move || {
-        let node = Node::builder().start().unwrap();
-        let sender = node.sender(format!("127.0.0.1:{port}/jobs")).open().unwrap();
-        for number in 0..jobs {
-            sender.send(number.to_string()).unwrap();
-            if number % (jobs / 20).max(1) == 0 {
-                thread::sleep(Duration::from_millis(20 * kills / 20));
-            }
-        }
-        sender.seal().unwrap();
-    });
+    let node = Node::builder().start().unwrap();
+    let sender = node.sender(format!("127.0.0.1:{port}/jobs")).open().unwrap();
+    let logs: Vec<_> = (0..WORKERS).map(|number| dir.path().join(format!("log.{number}"))).collect();
+    let logged = || -> u64 {
+        let texts = logs.iter().map(|log| std::fs::read_to_string(log).unwrap_or_default());
+        texts.map(|text| text.lines().count() as u64).sum()
+    };
     let mut random = fastrand::Rng::with_seed(7);
-    for _ in 0..kills {
-        thread::sleep(Duration::from_millis(random.u64(5..150)));
+    for kill in 0..kills {
+        // Each round has jobs of its own, so that a fast machine has not finished before the last kill.
+        let before = logged();
+        let numbers = jobs * kill / kills..jobs * (kill + 1) / kills;
+        let count = random.u64(..=(numbers.end - numbers.start) / 2);
+        for number in numbers {
+            sender.send(number.to_string()).unwrap();
+        }
+        wait_until(|| logged() >= before + count);
         let index = if random.u8(..5) == 0 { 0 } else { random.usize(1..=WORKERS) };
         let role = if index == 0 { "node".to_owned() } else { (index - 1).to_string() };
         drop(programs.remove(index));
         programs.insert(index, Program::start(&role, port, dir.path()));
     }
-    sending.join().unwrap();
+    sender.seal().unwrap();
     for worker in programs.drain(1..) {
         let mut worker = worker;
         assert!(worker.0.wait().unwrap().success());
     }
-    let node = Node::builder().start().unwrap();
     let results =
         node.receiver(format!("127.0.0.1:{port}/jobs.results")).from(Start::Earliest).open().unwrap();
     let done: BTreeSet<u64> = results
@@ -127,11 +133,7 @@ fn every_job_is_done_and_none_is_handed_out_after_its_answer_counts() {
         })
         .collect();
     assert_eq!(done, (0..jobs).collect(), "each job's result at least once");
-    check(
-        &(0..WORKERS)
-            .flat_map(|number| entries(&dir.path().join(format!("log.{number}"))))
-            .collect::<Vec<_>>(),
-    );
+    check(&logs.iter().flat_map(|log| entries(log)).collect::<Vec<_>>());
 }
 
 fn entries(log: &Path) -> Vec<Entry> {
@@ -177,19 +179,24 @@ fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() 
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>((number + 1).to_string())
         })
     });
+    // The callers go on until the kills are over, and draw their numbers from one counter.
+    let begun = Arc::new(AtomicU64::new(0));
+    let is_over = Arc::new(AtomicBool::new(false));
     let calling: Vec<_> = (0..8)
-        .map(|caller| {
+        .map(|_| {
             let sender = sender.clone();
+            let begun = Arc::clone(&begun);
+            let is_over = Arc::clone(&is_over);
             thread::spawn(move || {
                 let mut lost = 0;
-                for number in (0..calls).filter(|number| number % 8 == caller) {
+                while !is_over.load(Relaxed) {
+                    let number = begun.fetch_add(1, Relaxed);
                     match sender.call(number.to_string()).wait() {
                         Ok(answer) => assert_eq!(answer.payload, (number + 1).to_string()),
                         // It was on its way when the node was killed.
                         Err(error) if error.to_string().contains("its result is not stored") => lost += 1,
                         Err(error) => panic!("{number}: {error}"),
                     }
-                    thread::sleep(Duration::from_millis(kills));
                 }
                 lost
             })
@@ -197,15 +204,19 @@ fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() 
         .collect();
     let mut random = fastrand::Rng::with_seed(8);
     for _ in 0..kills {
-        thread::sleep(Duration::from_millis(random.u64(20..200)));
+        let count = begun.load(Relaxed) + random.u64(1..100);
+        wait_until(|| begun.load(Relaxed) >= count || calling.iter().any(JoinHandle::is_finished));
         drop(program);
         program = Program::start("node", port, dir.path());
     }
+    let count = calls.max(begun.load(Relaxed) + 100);
+    wait_until(|| begun.load(Relaxed) >= count || calling.iter().any(JoinHandle::is_finished));
+    is_over.store(true, Relaxed);
     for caller in calling {
         // Each has one call under way, and one kill can meet those of all.
         let lost: u64 = caller.join().unwrap();
         assert!(lost <= kills, "a caller lost {lost} results in {kills} kills");
     }
-    assert_eq!(sender.seal().unwrap().0, calls + 1);
+    assert_eq!(sender.seal().unwrap().0, begun.load(Relaxed) + 1);
     working.join().unwrap().unwrap();
 }

@@ -9,7 +9,7 @@ use netchan_node::api::{Job, Worker, WorkerBuilder};
 use netchan_node::{Event, Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::TestRuntime;
+use netchan_suite::{TestRuntime, wait_until};
 use netchan_tokio::Tokio;
 use tempfile::tempdir;
 
@@ -138,9 +138,7 @@ fn the_channel_of_another_member_is_called_by_its_name<Rt: TestRuntime>() {
     let a = member::<Rt>(dir.path(), "a", None);
     let b = member(dir.path(), "b", Some(&a));
     send(&a, "jobs", &[]);
-    while Rt::wait(|| b.list_members("jobs")).unwrap().is_empty() {
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until(|| !Rt::wait(|| b.list_members("jobs")).unwrap().is_empty());
     let worker = open(a.worker("jobs"));
     let sender = Rt::wait(|| b.sender("jobs").in_cluster().open()).unwrap();
     Rt::send(&sender, NewRecord::new("sent")).unwrap();

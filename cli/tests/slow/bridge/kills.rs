@@ -40,7 +40,7 @@ fn each_record_arrives_once_and_in_order_in_both_directions() {
             midway[way] += u64::from(arrived(&shop) < end);
 
             let bridge = shop.start(&format!("{route} --stream SHOP --no-follow --wait 3m"));
-            std::thread::sleep(Duration::from_millis(random.below(40)));
+            random.pause(Duration::from_millis(40));
             shop.server.stop(if round % 3 == 0 { "TERM" } else { "KILL" });
             shop.start_again();
             bridge.wait().success();

@@ -230,7 +230,7 @@ fn answers_equal_a_scan_and_nothing_acknowledged_is_undone() {
             );
             (counts.puts.load(Relaxed) > puts && counts.transfers.load(Relaxed) > made).then_some(())
         });
-        std::thread::sleep(Duration::from_micros(random.below(50_000)));
+        random.pause(Duration::from_millis(50));
         server.kill();
         round.is_over.store(true, Relaxed);
         largest = largest.max(size(&tampering[1].channel));

@@ -180,7 +180,7 @@ fn nothing_is_lost_or_doubled_while_owners_fail() {
         // The fault meets records, jobs and uploads at any stage.
         for _ in 0..=random.below(5) {
             clients.send();
-            thread::sleep(Duration::from_millis(random.below(100)));
+            random.pause(Duration::from_millis(100));
         }
         match fault {
             Fault::Kill => {

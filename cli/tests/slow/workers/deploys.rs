@@ -6,13 +6,13 @@ use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{payloads, records};
+use super::{payloads, records, written_pid};
 use crate::program::{TestDir, wait_until};
 
 /// It leaves an orphan that ends at once, and runs until its deploy lets it finish. Every other one handles SIGTERM, and fails then.
 const JOB: &str = r#"
     [ $((DEPLOY / 4 % 2)) = 0 ] || trap 'exit 1' TERM
-    (sh -c 'touch orphan.$DEPLOY' &)
+    (sh -c 'echo $$ >orphan.$DEPLOY' &)
     until [ -e finish.$DEPLOY ]; do sleep 0.05; done
     echo "attempt $NETCHAN_ATTEMPT"
 "#;
@@ -44,8 +44,11 @@ fn deploy(dir: &TestDir, address: &str, number: usize) {
     wait_until("a job", || dir.path(&format!("orphan.{number}")).exists().then_some(()));
     let launcher = Pid::from_raw(fs::read_to_string(dir.path("pid")).unwrap().trim().parse().unwrap());
     let init = children(launcher.unwrap())[0];
-    // The orphan has a moment to end. Without a process that collects it, it would then stay for ever.
-    thread::sleep(Duration::from_millis(100));
+    // Without a process that collects it, the orphan would stay for ever. Its ID is one of the worker's namespace.
+    let orphan = wait_until("the ID of the orphan", || written_pid(dir, &format!("orphan.{number}")));
+    let entry = format!("/proc/{init}/root/proc/{orphan}");
+    assert!(fs::exists(format!("/proc/{init}/root/proc/1")).unwrap());
+    wait_until("the orphan to be collected", || (!fs::exists(&entry).unwrap()).then_some(()));
     wait_until("the end of all zombies", || (!tree(init).iter().any(is_zombie)).then_some(()));
 
     let all = tree(init);

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::ops::Range;
 use std::time::Duration;
-use std::{env, process, thread};
+use std::{env, process};
 
 use netchan::{Node, Note, ProducerId, Start};
 use netchan_suite::free_port;
@@ -266,7 +266,7 @@ fn the_outbox_is_sent_exactly_once_although_its_relay_and_its_node_are_killed() 
         insert(&database, round * 1000..(round + 1) * 1000);
         let (before, relay) = (waiting(&database), relay());
         wait_until("the relay's first rows", || (waiting(&database) < before).then_some(()));
-        thread::sleep(Duration::from_micros(random.below(5000)));
+        random.pause(Duration::from_millis(5));
         if round % 3 == 2 {
             node.kill();
             node = dir.serve(&format!("--listen {address}")).0;
