@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use netchan::{AsRecord, Error, ErrorKind, Node, Sender, Sent, Target, WhenFull};
+use netchan::{AsRecord, Counter, Error, ErrorKind, Node, Offset, Sender, Sent, Target, WhenFull};
+use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::sender::ChannelSender;
@@ -107,10 +108,16 @@ fn name_of(target: &Target, sender: &Sender) -> String {
 async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: bool) -> Option<String> {
     let log = name_of(target, sender);
     let retention = retention(&node.settings(&log).await.ok()?.settings);
-    if retention.when_full != WhenFull::Block && !is_refused {
-        return None;
-    }
     let info = node.info(&log).await.ok()?;
+    if retention.when_full != WhenFull::Block && !is_refused {
+        // It cannot refuse the records that it has queued before another program took the space.
+        let is_stuck = sender.publisher().is_some()
+            && has_no_space_left(node, target).await
+            && stands_still(node, &log, info.next).await;
+        return is_stuck.then(|| {
+            format!("the volume of {target} is full. Records that it has queued wait until there is space")
+        });
+    }
     // The next segment, an eighth of the ceiling, may not fit any more.
     if let Some(ceiling) = retention.ceiling.filter(|ceiling| info.bytes >= ceiling - ceiling / 8) {
         return Some(format!(
@@ -122,14 +129,22 @@ async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: boo
     }
     let why = match sender.shortage() {
         Some(why) => why.to_string(),
-        None => {
-            // Another node does not say why. A slow disk would take some records.
-            sleep(PATIENCE).await;
-            if node.info(&log).await.ok()?.next != info.next {
-                return None;
-            }
-            "its volume may be nearly full".to_owned()
-        }
+        // Another node does not say why.
+        None if stands_still(node, &log, info.next).await => "its volume may be nearly full".to_owned(),
+        None => return None,
     };
     Some(format!("{target} takes no records for now: {why}. Sending waits until there is space"))
+}
+
+/// Whether the log still ends at `next` after a while. A slow disk would take some records.
+async fn stands_still(node: &Node, log: &str, next: Offset) -> bool {
+    sleep(PATIENCE).await;
+    node.info(log).await.is_ok_and(|info| info.next == next)
+}
+
+/// Whether a single record may be too large for the volume of the target's node.
+async fn has_no_space_left(node: &Node, target: &Target) -> bool {
+    let place = target.remote.as_ref().map(ToString::to_string).unwrap_or_default();
+    let free = node.status(place).await.ok().and_then(|status| status.counters.get(Counter::VOLUME_FREE));
+    free.is_some_and(|free| free < MAX_PAYLOAD as u64)
 }
