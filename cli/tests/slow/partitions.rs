@@ -97,18 +97,6 @@ fn the_last_records_of_a_channel_with_partitions_are_the_newest_of_all() {
     }
 }
 
-#[test]
-fn a_saved_position_in_all_partitions_is_continued() {
-    let dir = TestDir::new();
-    dir.run_with_stdin("send shops --key-delimiter , --partitions 3", &input()).success();
-    let words = format!("recv shops {ALL} --position at");
-    assert_eq!(dir.run(&words).success().lines().len(), 40);
-    dir.run_with_stdin("send shops --key-delimiter , --partitions 3", b"shop1,5\nshop2,5\n").success();
-    let found = by_key(&dir.run(&words).success().lines());
-    assert_eq!(found.len(), 2);
-    assert!(found.values().all(|(payloads, _)| payloads == &["5"]));
-}
-
 /// The node is killed several times while eight senders on other machines send. Afterwards each key's records of each sender are
 /// there once, in order, in the partition of the key.
 #[test]

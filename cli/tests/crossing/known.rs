@@ -1,0 +1,61 @@
+//! The cells that are known to be wrong. Seeded runs leave them out. The table fails if one is right, so that this list only shrinks.
+
+use crate::kinds::Kind;
+use crate::world::World;
+
+struct Finding {
+    uses: &'static [&'static str],
+    applies: fn(&World) -> bool,
+    what: &'static str,
+}
+
+const fn wrong(uses: &'static [&'static str], applies: fn(&World) -> bool, what: &'static str) -> Finding {
+    Finding { uses, applies, what }
+}
+
+const WORKERS: &[&str] = &["work", "work --by-key", "take and answer", "answer with a text"];
+const DEFAULTS: &[&str] =
+    &["create with variables", "create with defaults", "create with a pattern's defaults"];
+
+const FINDINGS: &[Finding] = &[
+    wrong(&["load"], has_deletions, "the row of a deleted key stays"),
+    wrong(&["load", "copy a pattern"], is_map, "a first run reports the cleaned records as lost"),
+    wrong(&["recv --each-key, slowly"], is_map, "the cleaning takes keys that it has not read yet"),
+    wrong(&["recv --each-key by age"], is_map, "a moved record counts as a new one"),
+    wrong(&["send a line without a key"], is_map, "the lines before it are not stored"),
+    wrong(&["restore, and copy back"], is_map, "a map cannot be copied into a map"),
+    wrong(&["send, read and delete on a full disk"], is_map, "no key can be deleted"),
+    wrong(DEFAULTS, is_map, "a map drops these settings in silence"),
+    wrong(WORKERS, has_deletions, "a deletion becomes a dead job"),
+    wrong(&["work and take over a broken link"], has_deletions, "a deletion becomes a dead job"),
+    wrong(WORKERS, |world| world.kind == Kind::Expiring, "the dead jobs expire too"),
+    wrong(&["answer with a text"], |world| world.model.is_json, "the results can no longer be read"),
+    wrong(&["answer with a broken reason"], takes_workers, "all answers of the request are void"),
+    wrong(&["work beside a vanished client"], takes_jobs, "the jobs of other keys wait for its lease"),
+    wrong(&["truncate beside a worker"], takes_workers, "the deleted jobs still run"),
+    wrong(&["rm the results beside a worker"], takes_workers, "the open jobs are lost to their worker"),
+    wrong(&["serve as a follower"], |_| true, "it takes answers, which the owner then never gets"),
+];
+
+fn is_map(world: &World) -> bool {
+    world.model.is_map
+}
+
+fn takes_workers(world: &World) -> bool {
+    !is_map(world)
+}
+
+fn takes_jobs(world: &World) -> bool {
+    takes_workers(world) && !world.model.is_sealed
+}
+
+/// A channel that is no map has a deletion, or gets one during the use.
+fn has_deletions(world: &World) -> bool {
+    !is_map(world)
+        && (world.deletes_keys() || world.model.records.iter().any(|record| record.value.is_none()))
+}
+
+/// What goes wrong with this use in this world, if that is known.
+pub(crate) fn finding(name: &str, world: &World) -> Option<&'static str> {
+    FINDINGS.iter().find(|it| it.uses.contains(&name) && (it.applies)(world)).map(|it| it.what)
+}

@@ -1,0 +1,52 @@
+//! Drawn uses, one after another on the same channel, while an operator stops and kills its node.
+
+use crate::kinds::Kind;
+use crate::program::Random;
+use crate::settings::Source;
+use crate::table::{in_threads, lacks_tools};
+use crate::world::{End, World};
+use crate::{known, uses};
+
+const USES: usize = 12;
+
+/// Returns the report of the first use that goes wrong.
+fn run(seed: u64) -> Option<String> {
+    let mut random = Random(seed);
+    let kind = Kind::ALL[seed as usize % Kind::ALL.len()];
+    let mut world = World::new(kind, Source::ALL[random.below(4) as usize]);
+    world.operator = Some(Random(!seed));
+    let uses = uses::all();
+    for _ in 0..USES {
+        let drawn = uses[random.below(uses.len() as u64) as usize];
+        if known::finding(drawn.name, &world).is_some() {
+            continue;
+        }
+        world.shell.lines.push(format!("# {}", drawn.name));
+        if let Err(End::Wrong(what)) = world.judge(drawn.run) {
+            return Some(format!(
+                "## NETCHAN_SEED={seed}, {}, {kind:?}: {what}\n{}\n",
+                drawn.name,
+                world.script()
+            ));
+        }
+    }
+    None
+}
+
+#[test]
+fn drawn_uses_agree_with_the_model() {
+    if lacks_tools() {
+        return;
+    }
+    let number = |variable| std::env::var(variable).ok().map(|text| text.parse::<u64>().unwrap());
+    let first = number("NETCHAN_SEED").unwrap_or(2);
+    let seeds: Vec<u64> = (first..first + number("NETCHAN_SEEDS").unwrap_or(1)).collect();
+    let failures: Vec<_> = in_threads(6, &seeds, |seed| run(*seed)).into_iter().flatten().collect();
+    assert!(
+        failures.is_empty(),
+        "{} of {} seeds have failed\n{}",
+        failures.len(),
+        seeds.len(),
+        failures.join("\n")
+    );
+}

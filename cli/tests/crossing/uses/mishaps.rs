@@ -1,0 +1,97 @@
+//! Uses that meet a full disk, or a proxy that cuts their connections.
+
+use super::jobs::{HANDLER, finish_jobs, left_by, new_jobs};
+use super::{Use, of};
+use crate::model::Record;
+use crate::world::{End, Outcome, World, print_lines, sorted};
+
+pub(super) const USES: &[Use] = &[
+    of(&["send", "recv", "truncate"], "send, read and delete on a full disk", full_disk),
+    of(&["send"], "send as the disk fills", sudden_shortage),
+    of(&["send", "recv"], "send and recv over a broken link", |world| behind_proxy(world, stream)),
+    of(&["work", "http:take"], "work and take over a broken link", |world| behind_proxy(world, workers)),
+];
+
+/// A full disk refuses new records and nothing else, and the channel takes them again once there is space.
+fn full_disk(world: &mut World) -> Outcome {
+    world.must("on_small_disk && fill && truncate --size -3M small/filler")?;
+    world.operate()?;
+    // The node notices the shortage when it writes the first of them.
+    match (0..3).try_for_each(|_| world.send_large(&["pad"], 900_000)) {
+        Err(End::Refused(why)) if world.model.is_sealed || why.contains("DISK_FULL") => {}
+        other => return world.wrong(format_args!("a record for a full disk: {other:?}")),
+    }
+    let cursor = world.fresh("reader");
+    world.check_channel(&format!("x --cursor {cursor}"))?;
+    let made_smaller = match world.model.is_map {
+        true => world.store(&[Record::deletion("ann")], "netchan send x --delete-key ann"),
+        false => world.run("netchan truncate x --before now --yes").map(|_| world.model.truncate()),
+    };
+    if made_smaller.is_err() && !world.model.is_sealed {
+        return world.wrong(format_args!("it cannot be made smaller: {made_smaller:?}"));
+    }
+    world.must("rm small/filler")?;
+    if !world.model.is_sealed {
+        let again = [world.draft("ann")];
+        let send = format!("{} | netchan send x $SPLIT -K ' '", print_lines(&again));
+        world.store(&again, &format!("again() {{ {send}; }}; soon again"))?;
+    }
+    world.must("on_usual_disk").map(drop)
+}
+
+/// The node has not noticed yet that another program has taken all space. The sender is refused, or says why it waits.
+fn sudden_shortage(world: &mut World) -> Outcome {
+    let record = [world.draft("pad")];
+    world.must(&format!(
+        r"on_small_disk && fill; printf '%s%900000s\n' 'pad {}' '' >large; : >said
+          netchan send x $SPLIT -K ' ' <large 2>said & sender=$!; soon [ -s said ]",
+        record[0].payload()
+    ))?;
+    if world.shell.run("rm small/filler; wait $sender").code == 0 {
+        world.model.records.extend(record);
+    }
+    world.must("on_usual_disk").map(drop)
+}
+
+fn behind_proxy(world: &mut World, run: fn(&mut World) -> Outcome) -> Outcome {
+    let seed = world.operator.as_mut().map_or(0, |random| random.below(1 << 32));
+    world.must(&format!("up; proxy_up {seed}"))?;
+    let outcome = run(world);
+    world.must("kill $PROXY; wait $PROXY; true")?;
+    outcome
+}
+
+fn stream(world: &mut World) -> Outcome {
+    let (records, cursor) = (new_jobs(world), world.fresh("reader"));
+    if !world.model.is_sealed {
+        let send = "netchan send $CUT_AT/x --wait 50s $SPLIT -K ' '";
+        world.store(&records, &format!("{} | {send}", print_lines(&records)))?;
+    }
+    world.read_in_two_runs(&format!("all $CUT_AT/x --wait 50s --cursor {cursor}"))
+}
+
+/// Native and HTTP workers share a group. A job may be done twice, and none is left out or dies without a reason.
+fn workers(world: &mut World) -> Outcome {
+    let (jobs, group) = (new_jobs(world), world.fresh("group"));
+    let options =
+        format!("--wait 50s --group {group} -j 2 --retries 1000 --no-retry-exit 1 --retry-delay 1ms");
+    world.must(&format!(
+        "rm -f stop; web_worker {group} >/dev/null 2>&1 & web=$!
+         command netchan work $CUT_AT/x {options} -- {HANDLER} 2>said & worker=$!"
+    ))?;
+    if !world.model.is_sealed {
+        world.send(&jobs)?;
+    }
+    world.meanwhile()?;
+    let finished = finish_jobs(world, &format!("$CUT_AT/x {options}"));
+    world.must("touch stop; kill -KILL $worker; wait $worker $web; true")?;
+    finished?;
+    let (done, dead) = world.model.fates();
+    for (ending, expected) in [("dead", dead), ("results", done)] {
+        let [mut found, mut expected] = [left_by(world, &group, ending)?, sorted(expected)];
+        found.dedup();
+        expected.dedup();
+        world.expect(ending, found, expected)?;
+    }
+    Ok(())
+}

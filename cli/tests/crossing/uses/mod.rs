@@ -1,0 +1,47 @@
+//! The columns of the table. Each use works in any state of the model, so that seeded runs can try them in any order.
+
+mod administration;
+mod copies;
+mod http;
+mod jobs;
+mod mishaps;
+mod nodes;
+mod reading;
+mod writing;
+
+use crate::world::{Outcome, World};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Use {
+    /// The commands that it tries, or the operations of the OpenAPI description, which begin with `http:`.
+    pub(crate) of: &'static [&'static str],
+    pub(crate) name: &'static str,
+    pub(crate) run: fn(&mut World) -> Outcome,
+}
+
+const fn of(of: &'static [&'static str], name: &'static str, run: fn(&mut World) -> Outcome) -> Use {
+    Use { of, name, run }
+}
+
+pub(crate) fn all() -> Vec<Use> {
+    [
+        writing::USES,
+        reading::USES,
+        copies::USES,
+        jobs::USES,
+        administration::USES,
+        nodes::USES,
+        mishaps::USES,
+        http::USES,
+    ]
+    .concat()
+}
+
+/// The commands and operations that have no use, and why they make no sense for any channel.
+pub(crate) const WITHOUT_CHANNELS: &[(&[&str], &str)] = &[
+    (&["bench", "bench-soak", "demo"], "it makes its own channels"),
+    (&["completions", "config", "examples", "man", "token"], "it opens no data directory"),
+    (&["cursor"], "it only groups other commands"),
+    (&["members", "http:getHealth", "http:getReady"], "it tells of nodes, and reads no channel"),
+    (&["http:getDescription", "http:getPage"], "it returns a file of the program"),
+];

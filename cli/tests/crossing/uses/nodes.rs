@@ -1,0 +1,100 @@
+//! The commands that are about a whole node, which must keep each kind of channel as it is.
+
+use serde_json::Value;
+
+use super::{Use, of};
+use crate::table::operations;
+use crate::world::{Outcome, World, values_in};
+
+pub(super) const USES: &[Use] = &[
+    of(&["serve"], "serve after a stop", |world| restart(world, "TERM")),
+    of(&["serve"], "serve after a kill", |world| restart(world, "KILL")),
+    of(&["serve"], "serve as a follower", follow),
+    of(&["serve"], "serve after a takeover", take_over),
+    of(&["find", "http:findChannel"], "find", find),
+    of(&["doctor"], "doctor", doctor),
+    of(&["verify"], "verify", verify),
+    of(&["repair"], "repair", repair),
+];
+
+fn restart(world: &mut World, signal: &str) -> Outcome {
+    world.must("up")?;
+    world.meanwhile()?;
+    world.must(&format!("down {signal} && up"))?;
+    world.meanwhile()
+}
+
+/// Makes the node the owner of its bucket in safe mode, and starts a follower, whose HTTP port is `$OTHER`.
+fn start_follower(world: &mut World) -> Outcome<String> {
+    let dir = world.fresh("follower");
+    world.must(r#"down; [[ $OPTIONS = *safe* ]] || OPTIONS="${OPTIONS:---bucket file://$PWD/bucket} --bucket-mode safe --takeover-after 1s"; up"#)?;
+    world.must(&format!(
+        "OTHER=$HOST:14438; command netchan serve --data-dir {dir} --http $OTHER $OPTIONS 2>{dir}.log & follower=$!
+         soon grep -q 'follower' {dir}.log"
+    ))?;
+    Ok(dir)
+}
+
+/// A follower refuses on each route of a channel, so that a proxy tries the owner.
+fn follow(world: &mut World) -> Outcome {
+    start_follower(world)?;
+    let mut served = Vec::new();
+    for operation in
+        operations().iter().filter(|it| it.path.starts_with("/v1/") && it.path.ends_with("{channel}"))
+    {
+        let (query, body) = match operation.path.split('/').nth(2).unwrap_or_default() {
+            "key" => ("?key=ann", "1"),
+            "cursor" => ("?name=reader", r#"{"offset":"-1"}"#),
+            "records" => ("", r#"{"payload":"1"}"#),
+            "answers" => ("", r#"{"answers":[{"receipt":"1-0123456789abcdef","action":"done"}]}"#),
+            "jobs" => ("", ""),
+            _ => ("", "1"),
+        };
+        let path = operation.path.replace("{channel}", "x");
+        let has_body = ["PUT", "POST"].contains(&&*operation.method) && !body.is_empty();
+        let body = if has_body { format!("--json '{body}'") } else { String::new() };
+        let said = world.shell.run(&format!("WEB=$OTHER http {} '{path}{query}' {body}", operation.method));
+        if !said.stderr.starts_with("503") {
+            served.push(format!("{}: {}{}", operation.id, said.stdout, said.stderr));
+        }
+    }
+    world.must("kill -KILL $follower; wait $follower; true")?;
+    world.expect("the routes that have not answered 503", served, Vec::new())
+}
+
+fn take_over(world: &mut World) -> Outcome {
+    let dir = start_follower(world)?;
+    world.change()?;
+    world.must(&format!("down KILL; soon grep -q serving {dir}.log"))?;
+    world.check_channel(&format!("x --data-dir {dir}"))?;
+    // The first node follows, and takes over again.
+    world.must("kill $follower; wait $follower; up").map(drop)
+}
+
+fn find(world: &mut World) -> Outcome {
+    let nodes = values_in(&world.run("up; netchan find x --json")?).len();
+    let over_http = world.json("http GET /channels/x")?.as_array().map_or(0, Vec::len);
+    world.expect("the nodes that have it", [nodes, over_http], [1, 1])
+}
+
+fn doctor(world: &mut World) -> Outcome {
+    let findings = values_in(&world.shell.run("netchan doctor --json").stdout);
+    // The other checks are about the machine.
+    let is_of_node = |it: &&Value| {
+        ["data", "node", "bucket", "cursors", "groups"].iter().any(|check| it["check"] == *check)
+    };
+    let problems: Vec<_> =
+        findings.iter().filter(is_of_node).filter(|it| it["verdict"] == "problem").collect();
+    world.expect("there are findings", findings.is_empty(), false)?;
+    world.expect("the problems", problems, Vec::new())
+}
+
+fn verify(world: &mut World) -> Outcome {
+    world.must("netchan verify").map(drop)
+}
+
+fn repair(world: &mut World) -> Outcome {
+    let reports = values_in(&world.must("down; netchan repair --json; code=$?; up; (exit $code)")?);
+    let steps: Vec<_> = reports.iter().flat_map(|report| report["steps"].as_array()).flatten().collect();
+    world.expect("the steps of a repair without damage", steps, Vec::new())
+}
