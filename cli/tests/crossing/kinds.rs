@@ -139,7 +139,7 @@ impl World {
 
     fn kill_with_a_journal(&mut self) -> Outcome {
         self.must("segment=$(echo data/channels/*/*.log); http PUT '/v1/stream/busy[1-30]' --parallel 2>/dev/null; true")?;
-        // Whether a record shares its sync depends on the moment at which it arrives.
+        // A record reaches the journal only if it arrives together with others.
         for _ in 0..50 {
             let last = self.draft("eve");
             self.must(&format!(

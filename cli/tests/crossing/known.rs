@@ -55,7 +55,7 @@ fn has_deletions(world: &World) -> bool {
         && (world.deletes_keys() || world.model.records.iter().any(|record| record.value.is_none()))
 }
 
-/// What goes wrong with this use in this world, if that is known.
+/// Returns the known fault of this use in this world.
 pub(crate) fn finding(name: &str, world: &World) -> Option<&'static str> {
     FINDINGS.iter().find(|it| it.uses.contains(&name) && (it.applies)(world)).map(|it| it.what)
 }

@@ -1,4 +1,4 @@
-//! What a channel holds, and what follows from that for its readers, its map and its jobs.
+//! The records of a channel, from which its readers' views, its map and the fates of its jobs follow.
 
 use std::collections::BTreeMap;
 

@@ -136,13 +136,13 @@ async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: boo
     Some(format!("{target} takes no records for now: {why}. Sending waits until there is space"))
 }
 
-/// Whether the log still ends at `next` after a while. A slow disk would take some records.
+/// Returns true if the log still ends at `next` after a while. A slow disk would take some records.
 async fn stands_still(node: &Node, log: &str, next: Offset) -> bool {
     sleep(PATIENCE).await;
     node.info(log).await.is_ok_and(|info| info.next == next)
 }
 
-/// Whether a single record may be too large for the volume of the target's node.
+/// Returns true if a single record may be too large for the volume of the target's node.
 async fn has_no_space_left(node: &Node, target: &Target) -> bool {
     let place = target.remote.as_ref().map(ToString::to_string).unwrap_or_default();
     let free = node.status(place).await.ok().and_then(|status| status.counters.get(Counter::VOLUME_FREE));
