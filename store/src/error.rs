@@ -308,17 +308,17 @@ pub enum LogError {
         /// The disk's error.
         source: Arc<io::Error>,
     },
-    /// Another node may have taken the bucket over, and have newer records. Ask that one, or try again.
-    #[error(
-        "this node cannot know that it still owns its bucket, and another may have newer records; try again"
-    )]
-    NotOwner,
     /// The channel has no index of its keys.
     #[error("{NO_INDEX}")]
     NoIndex,
     /// The channel has too many keys to list them.
     #[error("the channel has more than {MAX_LISTED_KEYS} keys; receive its records instead")]
     TooManyKeys,
+    /// Another node may have taken the bucket over, and have newer records. Ask that one, or try again.
+    #[error(
+        "this node cannot know that it still owns its bucket, and another may have newer records; try again"
+    )]
+    NotOwner,
 }
 
 fn describe_other(theirs: LogId, ours: LogId) -> String {
