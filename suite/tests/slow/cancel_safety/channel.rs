@@ -409,7 +409,7 @@ impl<A: AsyncRuntime> Schedule<'_, A> {
             true => (&self.fixture.pair.server, self.name.clone(), String::new()),
             false => (&self.fixture.pair.client, self.target.clone(), self.fixture.pair.address.to_string()),
         };
-        match self.rng.u8(..5) {
+        match self.rng.u8(..6) {
             0 => {
                 let info = counts.cut("Node::info", when, A::future(node.info(target))).await;
                 match info.ready() {
@@ -430,6 +430,10 @@ impl<A: AsyncRuntime> Schedule<'_, A> {
             3 => {
                 let status = counts.cut("Node::own_status", when, A::future(node.own_status())).await;
                 status.ready().map(Result::unwrap);
+            }
+            4 => {
+                let ready = counts.cut("Node::ready_channels", when, A::future(node.ready_channels())).await;
+                ready.ready().map(Result::unwrap);
             }
             _ => {
                 let readers = counts.cut("Node::readers", when, A::future(node.readers(place))).await;
