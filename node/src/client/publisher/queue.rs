@@ -302,6 +302,12 @@ impl SendQueue {
         lock(&self.state).untold = counter;
     }
 
+    /// Returns true if the publisher has ended, and the program has got the error.
+    pub(crate) fn is_end_told(&self) -> bool {
+        let state = lock(&self.state);
+        state.ended.is_some() && state.untold.is_none()
+    }
+
     /// The number of acknowledged records that the node has lost, unless the program has got an error for them.
     pub(crate) fn lost_untold(&self) -> u64 {
         lock(&self.state).lost_untold

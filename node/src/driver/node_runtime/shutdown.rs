@@ -79,16 +79,17 @@ struct Delivery {
 }
 
 impl Delivery {
-    /// Counts the records that are left, and warns of them.
+    /// Counts the records that are left, and warns of them unless the program has got their error.
     fn report(&self) -> u64 {
         if self.queue.is_of_push() {
             return 0;
         }
+        let is_told = self.queue.is_end_told();
         self.queue.count_untold_in(None);
         let records = if self.was_closed { self.queue.unacknowledged() } else { self.queue.undurable() };
         // The two may be the same records.
         let records = records.max(self.queue.lost_untold());
-        if records > 0 {
+        if records > 0 && !is_told {
             tracing::warn!(channel = %self.queue.name(), records, "the node has shut down with records that may be lost");
         }
         records
