@@ -185,14 +185,16 @@ async fn mention_if_slow<T>(work: impl Future<Output = T>, what: Option<&str>, s
 /// Starts the node. Waits a moment for a sender that has the port but not the data directory: it may be stopping.
 async fn start(args: &args::Serve, bucket: Option<&BucketOptions>) -> Result<Node> {
     let until = Instant::now() + HOLDER_TIME;
+    let is_busy =
+        || args.listen.address().and_then(port_owner).is_some_and(|owner| owner.name == "netchan send");
     loop {
+        // The sender may end between the failed start and a look after it.
+        let was_busy = is_busy();
         let started =
             node::start_with(&args.home, &args.listen, &args.cluster, Some(created(args)), bucket.cloned())
                 .await;
-        let is_busy =
-            || args.listen.address().and_then(port_owner).is_some_and(|owner| owner.name == "netchan send");
         match started {
-            Err(_) if Instant::now() < until && is_busy() => sleep(RETRY_INTERVAL).await,
+            Err(_) if Instant::now() < until && (was_busy || is_busy()) => sleep(RETRY_INTERVAL).await,
             started => return started,
         }
     }
