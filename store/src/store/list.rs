@@ -139,7 +139,8 @@ impl Store {
         if self.disk_stall().is_some() {
             return counters;
         }
-        let (mut open, mut bytes) = (0, 0);
+        let mut open = 0;
+        let mut bytes = 0;
         for channel in &channels {
             let (is_open, size) = channel.size(&*self.0.env.disk);
             open += u64::from(is_open);

@@ -28,7 +28,8 @@ impl Store {
                 Store(store).on_deadline(name, now);
             }
         });
-        let (env, store) = (&self.0.env, Arc::downgrade(&self.0));
+        let env = &self.0.env;
+        let store = Arc::downgrade(&self.0);
         env.committer.on_checkpoint(move |now| Store(store.upgrade()?).maintain_journal(now));
         if env.journal.may_exist() {
             env.committer.checkpoint_in(self.0.opened.time(), Some(Duration::ZERO));

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use netchan::{AsRecord, Counter, Error, ErrorKind, Node, Offset, Sender, Sent, Target, WhenFull};
+use netchan::{AsRecord, Counter, Error, ErrorKind, Node, Sender, Sent, Target, WhenFull};
 use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -108,16 +108,16 @@ fn name_of(target: &Target, sender: &Sender) -> String {
 async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: bool) -> Option<String> {
     let log = name_of(target, sender);
     let retention = retention(&node.settings(&log).await.ok()?.settings);
-    let info = node.info(&log).await.ok()?;
     if retention.when_full != WhenFull::Block && !is_refused {
         // It cannot refuse the records that it has queued before another program took the space.
         let is_stuck = sender.publisher().is_some()
             && has_no_space_left(node, target).await
-            && stands_still(node, &log, info.next).await;
+            && stands_still(node, &log).await;
         return is_stuck.then(|| {
             format!("the volume of {target} is full. Records that it has queued wait until there is space")
         });
     }
+    let info = node.info(&log).await.ok()?;
     // The next segment, an eighth of the ceiling, may not fit any more.
     if let Some(ceiling) = retention.ceiling.filter(|ceiling| info.bytes >= ceiling - ceiling / 8) {
         return Some(format!(
@@ -130,16 +130,17 @@ async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: boo
     let why = match sender.shortage() {
         Some(why) => why.to_string(),
         // Another node does not say why.
-        None if stands_still(node, &log, info.next).await => "its volume may be nearly full".to_owned(),
+        None if stands_still(node, &log).await => "its volume may be nearly full".to_owned(),
         None => return None,
     };
     Some(format!("{target} takes no records for now: {why}. Sending waits until there is space"))
 }
 
-/// Returns true if the log still ends at `next` after a while. A slow disk would take some records.
-async fn stands_still(node: &Node, log: &str, next: Offset) -> bool {
+/// Returns true if the log takes no record for a while. A slow disk would take some.
+async fn stands_still(node: &Node, log: &str) -> bool {
+    let Ok(before) = node.info(log).await else { return false };
     sleep(PATIENCE).await;
-    node.info(log).await.is_ok_and(|info| info.next == next)
+    node.info(log).await.is_ok_and(|info| info.next == before.next)
 }
 
 /// Returns true if a single record may be too large for the volume of the target's node.
