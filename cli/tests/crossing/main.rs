@@ -1,6 +1,6 @@
 //! Crosses every command and route with every kind of channel, and compares what happens with a model.
 //!
-//! A *use* is one main mode of a command or route. It must agree with the model, or be refused by name and change nothing. The table tries
+//! A *use* is one main mode of a command or route. It must agree with the model, or be refused by name and leave the channel as it was. The table tries
 //! each use on each kind, and `table.txt` has the results. Seeded runs try them one after another on the same channel, while an operator
 //! restarts and kills the node. A failure prints a shell script that repeats it.
 //!

@@ -3,7 +3,7 @@
 use crate::kinds::Kind;
 use crate::program::Random;
 use crate::settings::Source;
-use crate::table::{in_threads, lacks_tools};
+use crate::table::{in_threads, is_refused, lacks_tools};
 use crate::world::{End, World};
 use crate::{known, uses};
 
@@ -22,15 +22,26 @@ fn run(seed: u64) -> Option<String> {
             continue;
         }
         world.shell.lines.push(format!("# {}", drawn.name));
-        if let Err(End::Wrong(what)) = world.judge(drawn.run) {
-            return Some(format!(
-                "## NETCHAN_SEED={seed}, {}, {kind:?}: {what}\n{}\n",
-                drawn.name,
-                world.script()
-            ));
-        }
+        let what = match world.judge(drawn.run) {
+            Err(End::Wrong(what)) => what,
+            Err(End::Refused(why)) if !may_refuse(drawn.name, &world, &why) => {
+                format!("the table has no such refusal: {why}")
+            }
+            _ => continue,
+        };
+        return Some(format!(
+            "## NETCHAN_SEED={seed}, {}, {kind:?}: {what}\n{}\n",
+            drawn.name,
+            world.script()
+        ));
     }
     None
+}
+
+fn may_refuse(name: &str, world: &World, why: &str) -> bool {
+    // The first group that finishes a sealed channel seals its results, and the table has no second one.
+    let is_late_group = why.contains(".results is sealed");
+    is_refused(name, world.kind) || world.model.is_sealed && (is_refused(name, Kind::Sealed) || is_late_group)
 }
 
 #[test]

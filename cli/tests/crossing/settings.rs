@@ -72,6 +72,16 @@ impl Setting {
         one.pointer(self.shown.0) == Some(&serde_json::from_str(self.shown.1).unwrap())
     }
 
+    /// Returns true if the manual says that a channel with this setting cannot have the other.
+    pub(crate) fn excludes(&self, other: &Setting) -> bool {
+        let is_expiry = other.option.starts_with("expire");
+        match *self {
+            LATEST => !is_expiry && !matches!(other.option, "hold-cursors" | "when-full" | "unsealable"),
+            PARTITIONS => is_expiry,
+            _ => false,
+        }
+    }
+
     /// Returns true if the manual offers it there.
     pub(crate) fn comes_from(&self, source: Source) -> bool {
         let has_variable =

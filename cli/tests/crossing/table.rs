@@ -7,15 +7,17 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::kinds::Kind;
+use crate::known::Finding;
 use crate::program::{TestDir, is_missing};
 use crate::uses::{self, Use};
 use crate::world::{End, World};
 use crate::{known, settings};
 
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/crossing/table.txt");
+const NAME_WIDTH: usize = 38;
 const LEGEND: &str = "\
 ok       it agrees with the model
-refused  it is refused by name, and changes nothing
+refused  it is refused by name, and leaves the channel as it was
 -        it makes no sense, for the reason that the use gives
 KNOWN    it is wrong, as known.rs says
 ";
@@ -28,6 +30,14 @@ pub(crate) fn lacks_tools() -> bool {
         netchan_suite::skip("user namespaces that can mount");
     }
     !can_mount || ["curl", "jq", "python3", "sqlite3", "nats-server"].into_iter().any(is_missing)
+}
+
+/// Returns true if the stored table has a refusal in this cell.
+pub(crate) fn is_refused(name: &str, kind: Kind) -> bool {
+    let column = Kind::ALL.iter().position(|it| *it == kind).unwrap();
+    let start = format!("{name:NAME_WIDTH$}");
+    let cells = include_str!("table.txt").lines().find_map(|line| line.strip_prefix(&start));
+    cells.and_then(|cells| cells.split_whitespace().nth(column)) == Some("refused")
 }
 
 /// An operation of the OpenAPI description.
@@ -107,12 +117,12 @@ fn row(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
             said.replace('\n', " ")
         );
         marks.push(match (outcome, finding) {
-            (Err(End::Wrong(_)), Some(_)) => "KNOWN",
-            (Err(End::Wrong(what)), None) => {
+            (Err(End::Wrong(what)), Some(finding)) if what.contains(finding.sign) => "KNOWN",
+            (Err(End::Wrong(what)), _) => {
                 failures.push(format!("## {name}, {kind:?}: {what}\n{}\n", world.script()));
                 "WRONG"
             }
-            (_, Some(what)) => {
+            (_, Some(Finding { what, .. })) => {
                 failures
                     .push(format!("## {name}, {kind:?} is right now; remove this from known.rs: {what}\n"));
                 "mended"
@@ -163,7 +173,7 @@ fn each_cell_agrees_with_the_model_or_is_refused_by_name() {
 
     let line = |name: &str, cells: Vec<String>| {
         let cells: String = cells.iter().map(|cell| format!("{cell:12}")).collect();
-        format!("{name:38}{}\n", cells.trim_end())
+        format!("{name:NAME_WIDTH$}{}\n", cells.trim_end())
     };
     let mut table = format!("{LEGEND}\n") + &line("", kinds.iter().map(|kind| format!("{kind:?}")).collect());
     for (index, it) in uses.iter().enumerate() {

@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    /// Runs a use, and checks the channel afterwards. A refusal must name what the channel is, and leave it as it was.
+    /// Runs a use, and checks the channel afterwards. A refusal must name what the channel is, speak of no loss, and leave it as it was.
     pub(crate) fn judge(&mut self, run: fn(&mut World) -> Outcome) -> Outcome {
         let outcome = run(self);
         let reasons = self.model.reasons_to_refuse();
@@ -76,9 +76,27 @@ impl World {
             Err(End::Refused(why)) if !reasons.iter().any(|word| why.contains(word)) => {
                 self.wrong(format_args!("the refusal has none of the words {reasons:?}: {why}"))
             }
-            Ok(()) | Err(End::Refused(_)) => self.check_channel("x").and(outcome),
+            Err(End::Refused(why)) if why.contains("may be lost") => {
+                self.wrong(format_args!("the refusal speaks of a loss: {why}"))
+            }
+            Ok(()) | Err(End::Refused(_)) => {
+                self.check_channel("x")?;
+                self.check_description()?;
+                outcome
+            }
             Err(_) => outcome,
         }
+    }
+
+    /// Compares the channel's settings, seal and length with the model.
+    pub(crate) fn check_description(&mut self) -> Outcome {
+        let printed = self.must("netchan info x --json")?;
+        let info: Value = serde_json::from_str(&printed).unwrap_or_default();
+        let missing: Vec<_> = self.kind.settings().iter().filter(|setting| !setting.is_in(&info)).collect();
+        self.expect("the settings that are missing", missing, Vec::new())?;
+        let each = info["each"].as_array().cloned().unwrap_or_else(|| vec![info]);
+        self.expect("the seal", each.iter().all(|one| one["sealed"] == true), self.model.is_sealed)?;
+        self.expect_length("the description", &each)
     }
 
     /// Reads a channel that must have the records of the model.
@@ -115,6 +133,14 @@ impl World {
             0 => Ok(said.stdout),
             1 | 2 => Err(End::Refused(said.stderr)),
             code => self.wrong(format_args!("exit code {code}: {}", said.stderr)),
+        }
+    }
+
+    /// Runs a reader that reports the records which a truncation has taken from it, by the exit code 3.
+    pub(crate) fn run_after_truncation(&mut self, line: &str) -> Outcome<String> {
+        match self.shell.run(line) {
+            said if said.code == 3 && self.model.is_truncated => Ok(said.stdout),
+            said => self.accept(said),
         }
     }
 
@@ -170,23 +196,31 @@ impl World {
         self.store(&records, &format!(r"printf '%s%{blanks}s\n'{words} | netchan send x $SPLIT -K ' '"))
     }
 
-    /// Lets the operator stop or kill the node, and start it again.
+    /// Lets the operator change a setting, or stop or kill the node and start it again.
     pub(crate) fn operate(&mut self) -> Outcome {
-        match self.operator.as_mut().map(|random| random.below(4)) {
-            Some(0) => self.must("down && up").map(drop),
-            Some(1) => self.must("down KILL && up").map(drop),
-            _ => Ok(()),
-        }
+        let line = match self.operator.as_mut().map(|random| random.below(4)) {
+            Some(0) => "down && up",
+            Some(1) => "down KILL && up",
+            Some(2) if self.model.is_map => "netchan set x --expire-at 2200-01-01T00:00:00Z",
+            Some(2) => "netchan set x --keep-age 1d",
+            _ => return Ok(()),
+        };
+        self.must(line).map(drop)
     }
 
-    /// What happens between two steps of a use.
+    /// Lets the operator act and changes the channel, between two steps of a use.
     pub(crate) fn meanwhile(&mut self) -> Outcome {
         self.operate()?;
         self.change()
     }
 
-    /// Changes the channel, as its kind allows.
+    /// Changes the channel, as its kind allows. A map is then cleaned of these changes.
     pub(crate) fn change(&mut self) -> Outcome {
+        self.change_keys()?;
+        if self.model.is_map && !self.model.is_sealed { self.have_it_cleaned() } else { Ok(()) }
+    }
+
+    fn change_keys(&mut self) -> Outcome {
         if self.model.is_sealed {
             return Ok(());
         }
@@ -200,8 +234,7 @@ impl World {
                 .rfind(|record| !["ann", "pad"].contains(&&*record.key) && record.value.is_some());
             changes.extend(deleted.map(|record| Record::deletion(&record.key)));
         }
-        self.send(&changes)?;
-        if self.model.is_map { self.have_it_cleaned() } else { Ok(()) }
+        self.send(&changes)
     }
 
     /// Runs a reader that keeps its position, before and after a change. Together its two runs must get each record once.
@@ -222,10 +255,16 @@ impl World {
 
     /// Runs a line that keeps a copy up to date, before and after a change, and has `check` look at the copy each time.
     ///
-    /// Only the second run can have missed a record of a map. If it says so by the exit code 3, the copy may differ.
+    /// A map gets a further run after a change that is not cleaned away. Only the last run can have missed a record of it. If that says so
+    /// by the exit code 3, the copy may differ.
     pub(crate) fn copy_in_two_runs(&mut self, line: &str, check: impl Fn(&mut World) -> Outcome) -> Outcome {
-        self.run(line)?;
+        self.run_after_truncation(line)?;
         check(self)?;
+        if self.model.is_map {
+            self.change_keys()?;
+            self.run(line)?;
+            check(self)?;
+        }
         self.meanwhile()?;
         let said = self.shell.run(line);
         if said.code == 3 && self.model.is_map {

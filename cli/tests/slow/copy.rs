@@ -108,18 +108,6 @@ fn a_channel_whose_first_records_are_damaged_is_copied_from_the_next_ones() {
 }
 
 #[test]
-fn each_partition_is_copied_to_its_own() {
-    let dir = TestDir::new();
-    let input: String = (0..50).map(|number| format!("key{number},{number}\n")).collect();
-    dir.run_with_stdin("send shops --partitions 3 --key-delimiter ,", input.as_bytes()).success();
-    dir.run("copy shops copy").success();
-    for partition in 0..3 {
-        let of = |channel| records(&dir, &format!("{channel}@{partition}"));
-        assert_same(&of("copy"), &of("shops"), "a partition");
-    }
-}
-
-#[test]
 fn a_copy_ends_when_its_target_was_restored_from_a_backup_and_the_next_one_fills_the_hole() {
     let dir = TestDir::new();
     let port = free_port();

@@ -6,7 +6,7 @@ use crate::world::{End, Outcome, World, values_in};
 
 pub(super) const USES: &[Use] = &[
     of(&["ls"], "ls", list),
-    of(&["info"], "info", info),
+    of(&["info"], "info", World::check_description),
     of(&["top"], "top --once", top),
     of(&["create"], "create with options", |world| create(world, Source::Option)),
     of(&["create"], "create with variables", |world| create(world, Source::Variable)),
@@ -25,15 +25,6 @@ fn list(world: &mut World) -> Outcome {
     world.expect_length("the list", &listed)
 }
 
-fn info(world: &mut World) -> Outcome {
-    let info = world.json("netchan info x --json")?;
-    let missing: Vec<_> = world.kind.settings().iter().filter(|setting| !setting.is_in(&info)).collect();
-    world.expect("the settings that are missing", missing, Vec::new())?;
-    let each = info["each"].as_array().cloned().unwrap_or_else(|| vec![info]);
-    world.expect("the seal", each.iter().all(|one| one["sealed"] == true), world.model.is_sealed)?;
-    world.expect_length("the description", &each)
-}
-
 fn top(world: &mut World) -> Outcome {
     let shown = world.json("up; netchan top --once --json --interval 100ms")?;
     world.expect_length("the row", shown["channels"].as_array().map_or(&[], Vec::as_slice))
@@ -47,13 +38,17 @@ fn further_settings(world: &World) -> Vec<Setting> {
     settings::ALL.into_iter().filter(is_free).filter(|it| !is_queue || it.option != "hold-cursors").collect()
 }
 
-/// Runs a line that gives a channel a setting. It must have it then, unless the line is refused, and names one of the two settings.
+/// Runs a line that gives a channel a setting. Returns the setting unless the channel then has it beside those of its kind, or the two
+/// exclude each other and the refusal names one.
 fn apply(world: &mut World, name: &str, setting: Setting, line: &str) -> Outcome<Option<String>> {
-    let own = world.kind.settings().iter().flat_map(|own| [own.option.trim_end_matches('s'), own.value]);
-    let mut words = own.chain([setting.option.trim_end_matches('s')]).filter(|word| !word.is_empty());
+    let own = world.kind.settings();
+    let names = own.iter().flat_map(|own| [own.option.trim_end_matches('s'), own.value]);
+    let mut words = names.chain([setting.option.trim_end_matches('s')]).filter(|word| !word.is_empty());
+    let is_fixed = setting == settings::LATEST && name == "x";
+    let may_be_refused = is_fixed || own.iter().any(|own| own.excludes(&setting) || setting.excludes(own));
     let is_right = match world.json(&format!("{line} >&2 && netchan info {name} --json")) {
-        Ok(info) => setting.is_in(&info),
-        Err(End::Refused(why)) => words.any(|word| why.contains(word)),
+        Ok(info) => own.iter().chain([&setting]).all(|it| it.is_in(&info)),
+        Err(End::Refused(why)) => may_be_refused && words.any(|word| why.contains(word)),
         Err(other) => return Err(other),
     };
     Ok((!is_right).then(|| setting.as_option()))
@@ -82,7 +77,7 @@ fn create(world: &mut World, source: Source) -> Outcome {
         let line = settings::create(&name, world.kind.settings(), &[setting], source);
         dropped.extend(apply(world, &name, setting, &line)?);
     }
-    world.expect("the settings that were dropped in silence", dropped, Vec::new())
+    world.expect("the settings that were dropped or refused", dropped, Vec::new())
 }
 
 fn set(world: &mut World) -> Outcome {
@@ -95,7 +90,7 @@ fn set(world: &mut World) -> Outcome {
             dropped.extend(apply(world, "x", setting, &format!("netchan set x {}", setting.as_option()))?);
         }
     }
-    world.expect("the settings that were dropped in silence", dropped, Vec::new())
+    world.expect("the settings that were dropped or refused", dropped, Vec::new())
 }
 
 fn seal(world: &mut World) -> Outcome {
@@ -104,7 +99,7 @@ fn seal(world: &mut World) -> Outcome {
     let late = [world.draft("eve")];
     match world.send(&late) {
         Ok(()) => world.wrong("a sealed channel has taken a record"),
-        Err(End::Refused(_)) => info(world),
+        Err(End::Refused(_)) => Ok(()),
         Err(other) => Err(other),
     }
 }
@@ -140,8 +135,11 @@ fn cursor(world: &mut World) -> Outcome {
     world.run(&format!("netchan cursor set x {name} --from latest"))?;
     let shown = values_in(&world.must(&format!("netchan cursor show x {name} --json"))?);
     let behind: Option<u64> = shown.iter().map(|cursor| cursor["behind"].as_u64()).sum();
+    world.expect("the cursor is shown", shown.is_empty(), false)?;
     // The cleaning may have moved a record since.
-    world.expect("the records behind the cursor", behind.filter(|_| !world.model.is_map).unwrap_or(0), 0)?;
+    if !world.model.is_map {
+        world.expect("the records behind the cursor", behind, Some(0))?;
+    }
     world.must(&format!("netchan cursor reset x {name} --from earliest"))?;
     let seen = world.records(&format!("netchan recv x --cursor {name} --no-follow --json"))?;
     world.expect_all("the receiver of the cursor", &seen)?;
@@ -157,7 +155,8 @@ fn cursor(world: &mut World) -> Outcome {
 fn retire(world: &mut World) -> Outcome {
     let name = world.fresh("archive");
     let retire = format!("netchan retire {} --cursor {name}", super::reading::pattern_of(world));
-    world.must(&format!("up; netchan cursor set x {name} --from earliest"))?;
+    // The restart makes it forget the collector of an earlier use. The only permanent node of a cluster cannot retire.
+    world.must(&format!("down; up; netchan cursor set x {name} --from earliest"))?;
     let early = world.shell.run(&format!("{retire} --wait 100ms")).code;
     world.expect(
         "it has retired before its records were read",

@@ -18,7 +18,12 @@ pub(super) const USES: &[Use] = &[
 
 fn copy(world: &mut World) -> Outcome {
     let name = world.fresh("copy");
-    world.copy_in_two_runs(&format!("netchan copy x {name}"), |world| world.check_channel(&name))
+    world.copy_in_two_runs(&format!("netchan copy x {name}"), |world| world.check_channel(&name))?;
+    if world.model.has_partitions {
+        let (copied, original) = (world.records(&format!("all {name}@0"))?, world.records("all x@0")?);
+        world.expect("the first partition", copied, original)?;
+    }
+    Ok(())
 }
 
 fn push(world: &mut World) -> Outcome {

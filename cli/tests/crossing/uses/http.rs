@@ -88,8 +88,8 @@ fn events(world: &mut World) -> Outcome {
 
 fn describe(world: &mut World) -> Outcome {
     // The response to HEAD has no body that could name a reason.
-    let shown =
-        world.run("up; http HEAD /v1/stream/x >/dev/null 2>&1 || http GET /v1/stream/x >/dev/null")?;
+    let shown = world
+        .run("up; http HEAD /v1/stream/x >/dev/null || { http GET /v1/stream/x >/dev/null && (exit 50); }")?;
     let headers = shown + &world.shell.read("headers");
     let found = (headers.contains(content_type(world)), headers.contains("stream-closed: true"));
     world.expect("the type, and the seal", found, (true, world.model.is_sealed))

@@ -2,13 +2,15 @@
 
 use serde_json::{Value, json};
 
+use super::administration::expect_removed;
 use super::{Use, of};
 use crate::model::{BAD, Record};
-use crate::world::{End, Outcome, World, sorted, values_in};
+use crate::world::{End, Outcome, World, print_lines, sorted, values_in};
 
 pub(super) const USES: &[Use] = &[
     of(&["work"], "work", |world| work(world, "-j 4")),
     of(&["work"], "work --by-key", |world| work(world, "--by-key")),
+    of(&["send", "work"], "work before a job is due", before_due),
     of(&["call", "work"], "call", call),
     of(&["http:take", "http:answer"], "take and answer", |world| over_http(world, &Answers::default())),
     of(&["http:answer"], "answer with a text", |world| {
@@ -63,18 +65,37 @@ pub(super) fn new_jobs(world: &mut World) -> Vec<Record> {
     (0..30).map(|number| world.draft(&format!("job{number}"))).collect()
 }
 
-/// Runs a worker until its group has finished. It may say that it has missed the jobs of a truncation.
+/// Runs a worker until its group has finished.
 pub(super) fn finish_jobs(world: &mut World, words: &str) -> Outcome {
-    match world.shell.run(&format!("netchan work {words} --no-follow -- {HANDLER}")) {
-        said if said.code == 3 && world.model.is_truncated => Ok(()),
-        said => world.accept(said).map(drop),
-    }
+    world.run_after_truncation(&format!("netchan work {words} --no-follow -- {HANDLER}")).map(drop)
 }
 
 fn work(world: &mut World, options: &str) -> Outcome {
     let group = world.fresh("group");
     finish_jobs(world, &format!("x --group {group} {options} --retries 0"))?;
     check_fates(world, &group, None)
+}
+
+/// A delayed job waits, and holds up no later one.
+fn before_due(world: &mut World) -> Outcome {
+    let group = world.fresh("group");
+    take(world, &format!("group={group}-probe"), 1)?;
+    let (delayed, later) = ([world.draft("eve")], [world.draft("eve")]);
+    world.store(&delayed, &format!("{} | netchan send x $SPLIT -K ' ' --delay 1h", print_lines(&delayed)))?;
+    world.send(&later)?;
+    world.must(&format!(
+        r#": >runs; command netchan work x --group {group} -- sh -c 'tr -d " " >>runs' 2>said & worker=$!
+           soon grep -qF '{}' runs && {{ kill $worker; wait $worker; true; }}"#,
+        later[0].payload()
+    ))?;
+    world.expect(
+        "the delayed job has run",
+        world.shell.read("runs").contains(delayed[0].payload()),
+        false,
+    )?;
+    // The workers of later uses would wait for it.
+    world.must("netchan rm x --yes")?;
+    expect_removed(world)
 }
 
 fn call(world: &mut World) -> Outcome {
@@ -126,23 +147,32 @@ impl Answers {
     }
 }
 
-/// Takes jobs until it has so many.
+/// Takes jobs until it has so many. Each receipt is replaced by the shell's variable that has it, so that a script works in another run too.
 fn take(world: &mut World, query: &str, count: usize) -> Outcome<Vec<Value>> {
-    let mut jobs = Vec::new();
+    if world.model.records.is_empty() {
+        return Err(End::Senseless("an empty channel has no jobs"));
+    }
+    world.must("up; receipts=()")?;
+    let mut jobs: Vec<Value> = Vec::new();
     while jobs.len() < count {
-        let taken = world
-            .json(&format!("up; http POST '/v1/jobs/x?lease=600&max={}&{query}'", count - jobs.len()))?;
+        let taken =
+            world.json(&format!("http POST '/v1/jobs/x?lease=600&max={}&{query}'", count - jobs.len()))?;
+        world.must("receipts+=($(jq -r '.jobs[].receipt' body))")?;
         match taken["jobs"].as_array() {
             Some(more) if !more.is_empty() => jobs.extend_from_slice(more),
+            _ if world.model.is_truncated && taken["gone"].get(0).is_some() => {}
             _ => return world.wrong(format_args!("only {} of {count} jobs have come", jobs.len())),
         }
+    }
+    for (index, job) in jobs.iter_mut().enumerate() {
+        job["receipt"] = format!("'${{receipts[{index}]}}'").into();
     }
     Ok(jobs)
 }
 
 fn over_http(world: &mut World, answers: &Answers) -> Outcome {
     let group = world.fresh("group");
-    let jobs = take(world, &format!("group={group}"), world.model.records.len().max(1))?;
+    let jobs = take(world, &format!("group={group}"), world.model.records.len())?;
     answers.send(world, &jobs)?;
     check_fates(world, &group, answers.result)
 }
@@ -186,7 +216,7 @@ fn truncate_beside_worker(world: &mut World) -> Outcome {
 /// No job is lost to its worker because nobody wants the earlier results.
 fn remove_results_beside_worker(world: &mut World) -> Outcome {
     let group = world.fresh("group");
-    let mut jobs = take(world, &format!("group={group}"), world.model.records.len().max(1))?;
+    let mut jobs = take(world, &format!("group={group}"), world.model.records.len())?;
     jobs.retain(|job| job["key"] != BAD && job["payload"] != "");
     let Some((first, others)) = jobs.split_first() else { return Err(End::Senseless("no job has a result")) };
     Answers::default().send(world, std::slice::from_ref(first))?;

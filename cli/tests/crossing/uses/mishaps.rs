@@ -47,8 +47,11 @@ fn sudden_shortage(world: &mut World) -> Outcome {
           netchan send x $SPLIT -K ' ' <large 2>said & sender=$!; soon [ -s said ]",
         record[0].payload()
     ))?;
-    if world.shell.run("rm small/filler; wait $sender").code == 0 {
-        world.model.records.extend(record);
+    let code = world.shell.run("rm small/filler; wait $sender").code;
+    match (code, world.shell.read("said")) {
+        (0, said) if said.contains("there is space") => world.model.records.extend(record),
+        (1, said) if said.contains("DISK_FULL") || world.model.is_sealed => {}
+        (code, said) => return world.wrong(format_args!("exit code {code}: {said}")),
     }
     world.must("on_usual_disk").map(drop)
 }
@@ -75,10 +78,14 @@ fn workers(world: &mut World) -> Outcome {
     let (jobs, group) = (new_jobs(world), world.fresh("group"));
     let options =
         format!("--wait 50s --group {group} -j 2 --retries 1000 --no-retry-exit 1 --retry-delay 1ms");
-    world.must(&format!(
-        "rm -f stop; web_worker {group} >/dev/null 2>&1 & web=$!
-         command netchan work $CUT_AT/x {options} -- {HANDLER} 2>said & worker=$!"
-    ))?;
+    world.must(&format!("rm -f stop; web_worker {group} >/dev/null 2>&1 & web=$!"))?;
+    // The native worker could do all jobs alone.
+    if !world.model.is_map && !world.model.records.is_empty() {
+        world.must(&format!(
+            "has_answered() {{ all 'x*.*' | grep '\"{group}\"' >/dev/null; }}; soon has_answered"
+        ))?;
+    }
+    world.must(&format!("command netchan work $CUT_AT/x {options} -- {HANDLER} 2>said & worker=$!"))?;
     if !world.model.is_sealed {
         world.send(&jobs)?;
     }

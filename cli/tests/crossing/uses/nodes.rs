@@ -27,10 +27,10 @@ fn restart(world: &mut World, signal: &str) -> Outcome {
 /// Makes the node the owner of its bucket in safe mode, and starts a follower, whose HTTP port is `$OTHER`.
 fn start_follower(world: &mut World) -> Outcome<String> {
     let dir = world.fresh("follower");
-    world.must(r#"down; [[ $OPTIONS = *safe* ]] || OPTIONS="${OPTIONS:---bucket file://$PWD/bucket} --bucket-mode safe --takeover-after 1s"; up"#)?;
+    world.must(r#"down; [[ $OPTIONS = *safe* ]] || OPTIONS="${OPTIONS:---bucket file://$PWD/bucket} --bucket-mode safe"; up"#)?;
     world.must(&format!(
         "OTHER=$HOST:14438; command netchan serve --data-dir {dir} --http $OTHER $OPTIONS 2>{dir}.log & follower=$!
-         soon grep -q 'follower' {dir}.log"
+         soon grep -q 'follower of' {dir}.log"
     ))?;
     Ok(dir)
 }

@@ -41,19 +41,26 @@ fn live(world: &mut World) -> Outcome {
         return Err(End::Senseless("a sealed channel gets no more records"));
     }
     world.must("up; command netchan recv x --from earliest --json >seen 2>said & reader=$!")?;
+    // While no node runs, a new reader is refused a directory that needs its bucket.
+    await_marker(world, "ann")?;
     world.meanwhile()?;
     // Each partition gets a last record, so that the reader is known to have all.
     for key in ["ann", "bob", "cid", "dan"] {
-        let marker = world.draft(key);
-        world.send(std::slice::from_ref(&marker))?;
-        let text = serde_json::json!(marker.payload());
-        world.must(&format!("soon grep -qF '{text}' seen"))?;
+        await_marker(world, key)?;
     }
     world.must("kill $reader; wait $reader; true")?;
     if world.model.is_map && !world.shell.read("said").is_empty() {
         return Ok(()); // it has fallen behind the cleaning, and has said so
     }
     world.expect_all("the receiver", &records_in(&world.shell.read("seen")))
+}
+
+/// Sends a record, and waits until the file `seen` has it.
+fn await_marker(world: &mut World, key: &str) -> Outcome {
+    let marker = world.draft(key);
+    world.send(std::slice::from_ref(&marker))?;
+    let text = serde_json::json!(marker.payload());
+    world.must(&format!("soon grep -qF '{text}' seen")).map(drop)
 }
 
 /// Returns the number of records so far, and sets `$time` to a moment after them.
@@ -118,12 +125,17 @@ const EACH_KEY: &str = "recv x --current --each-key --no-follow --json";
 
 /// The map of the model, without the records that have no key.
 fn current(records: &[Record]) -> Vec<Record> {
-    map_of(records).into_iter().filter(|record| !record.key.is_empty()).collect()
+    with_keys(map_of(records))
+}
+
+fn with_keys(mut records: Vec<Record>) -> Vec<Record> {
+    records.retain(|record| !record.key.is_empty());
+    sorted(records)
 }
 
 fn each_key(world: &mut World) -> Outcome {
-    let seen = world.records(&format!("netchan {EACH_KEY}"))?;
-    world.expect("the values", current(&seen), current(&world.model.records))
+    let seen = records_in(&world.run_after_truncation(&format!("netchan {EACH_KEY}"))?);
+    world.expect("the values", with_keys(seen), current(&world.model.records))
 }
 
 /// A reader that stops after its first record still gets each key that does not change meanwhile.
@@ -150,10 +162,14 @@ fn each_key_slowly(world: &mut World) -> Outcome {
 fn each_key_by_age(world: &mut World) -> Outcome {
     let count = mark_time(world)?;
     world.meanwhile()?;
-    let seen = world.records(&format!(r#"netchan {EACH_KEY} --filter "time < $time""#))?;
+    if world.model.records.is_empty() {
+        return Err(End::Senseless("an empty channel has no value whose age could be checked"));
+    }
+    let seen =
+        records_in(&world.run_after_truncation(&format!(r#"netchan {EACH_KEY} --filter "time < $time""#))?);
     let mut silent = current(&world.model.records);
     silent.retain(|record| world.model.records[..count].contains(record));
-    world.expect("the keys that are silent", current(&seen), silent)
+    world.expect("the keys that are silent", with_keys(seen), silent)
 }
 
 /// Runs `get`, for which the exit code 6 means no record.
