@@ -1,4 +1,4 @@
-//! The rows of the table: kinds of channel, and how each is made.
+//! The columns of the table: kinds of channel, and how each is made.
 
 use crate::model::{BAD, Channel, Record};
 use crate::settings::{self, Setting, Source};

@@ -14,9 +14,9 @@
 //! |---|---|
 //! | `shell`, `prelude.sh`, `proxy.py` | a shell that remembers its lines; its functions; a proxy that cuts connections |
 //! | `model` | what a channel holds, and what each reader may see of it |
-//! | `settings`, `kinds` | the settings of channels; the rows |
+//! | `settings`, `kinds` | the settings of channels; the columns |
 //! | `world` | a node with one channel, beside its model |
-//! | `uses` | the columns |
+//! | `uses` | the rows, and how to add one |
 //! | `known` | the cells that are known to be wrong |
 //! | `table`, `seeds` | the tests |
 #![cfg(target_os = "linux")]

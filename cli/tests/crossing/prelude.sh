@@ -1,4 +1,4 @@
-# The functions of the crossing test's scripts. Run one with `unshare -rm bash`, in an empty directory and with netchan on the PATH.
+# The functions of the crossing test's scripts.
 export NETCHAN_DATA_DIR=$PWD/data NETCHAN_CONFIG=$PWD/config.toml NETCHAN_LISTEN=none TZ=UTC
 # A loopback address of its own lets a node keep its ports over restarts, beside other tests.
 HOST=127.$((1 + $$ / 65536 % 200)).$(($$ / 256 % 256)).$(($$ % 256))

@@ -3,7 +3,7 @@
 use crate::kinds::Kind;
 use crate::program::Random;
 use crate::settings::Source;
-use crate::table::{in_threads, is_refused, lacks_tools};
+use crate::table::{in_threads, lacks_tools, stored_mark};
 use crate::world::{End, World};
 use crate::{known, uses};
 
@@ -21,6 +21,7 @@ fn run(seed: u64) -> Option<String> {
         if known::finding(drawn.name, &world).is_some() {
             continue;
         }
+        println!("seed {seed}, {kind:?}: {}", drawn.name);
         world.shell.lines.push(format!("# {}", drawn.name));
         let what = match world.judge(drawn.run) {
             Err(End::Wrong(what)) => what,
@@ -41,7 +42,8 @@ fn run(seed: u64) -> Option<String> {
 fn may_refuse(name: &str, world: &World, why: &str) -> bool {
     // The first group that finishes a sealed channel seals its results, and the table has no second one.
     let is_late_group = why.contains(".results is sealed");
-    is_refused(name, world.kind) || world.model.is_sealed && (is_refused(name, Kind::Sealed) || is_late_group)
+    let is_refused = |kind| stored_mark(name, kind) == Some("refused");
+    is_refused(world.kind) || world.model.is_sealed && (is_refused(Kind::Sealed) || is_late_group)
 }
 
 #[test]

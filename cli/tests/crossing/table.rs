@@ -32,12 +32,12 @@ pub(crate) fn lacks_tools() -> bool {
     !can_mount || ["curl", "jq", "python3", "sqlite3", "nats-server"].into_iter().any(is_missing)
 }
 
-/// Returns true if the stored table has a refusal in this cell.
-pub(crate) fn is_refused(name: &str, kind: Kind) -> bool {
+/// The mark that `table.txt` has in a cell.
+pub(crate) fn stored_mark(name: &str, kind: Kind) -> Option<&'static str> {
     let column = Kind::ALL.iter().position(|it| *it == kind).unwrap();
     let start = format!("{name:NAME_WIDTH$}");
-    let cells = include_str!("table.txt").lines().find_map(|line| line.strip_prefix(&start));
-    cells.and_then(|cells| cells.split_whitespace().nth(column)) == Some("refused")
+    let cells = include_str!("table.txt").lines().find_map(|line| line.strip_prefix(&start))?;
+    cells.split_whitespace().nth(column)
 }
 
 /// An operation of the OpenAPI description.
@@ -93,8 +93,8 @@ fn every_setting_of_a_channel_is_tried() {
     assert_eq!(own, settings::ALL.iter().map(|setting| setting.option.to_owned()).collect());
 }
 
-/// The mark of each cell of a row, and the reports of those that are not as `known` says.
-fn row(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
+/// The mark of each cell of a kind, and the reports of those that are not as `known` says.
+fn column(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
     let mut world = World::new(kind, kind.source());
     let saved = world.save();
     let (mut marks, mut failures) = (Vec::new(), Vec::new());
@@ -117,7 +117,10 @@ fn row(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
             said.replace('\n', " ")
         );
         marks.push(match (outcome, finding) {
-            (Err(End::Wrong(what)), Some(finding)) if what.contains(finding.sign) => "KNOWN",
+            (Err(End::Wrong(what)), Some(finding)) if what.contains(finding.sign) => {
+                println!("That is a known fault: {}. {what}\n{}\n", finding.what, world.script());
+                "KNOWN"
+            }
             (Err(End::Wrong(what)), _) => {
                 failures.push(format!("## {name}, {kind:?}: {what}\n{}\n", world.script()));
                 "WRONG"
@@ -168,8 +171,9 @@ fn each_cell_agrees_with_the_model_or_is_refused_by_name() {
     let uses: Vec<_> = uses::all().into_iter().filter(|it| it.name.contains(&use_text)).collect();
     let kinds: Vec<_> =
         Kind::ALL.into_iter().filter(|kind| format!("{kind:?}").contains(&kind_text)).collect();
+    assert!(!uses.is_empty() && !kinds.is_empty(), "no cell is selected; table.txt has the names");
     let (marks, failures): (Vec<_>, Vec<_>) =
-        in_threads(kinds.len(), &kinds, |kind| row(*kind, &uses)).into_iter().unzip();
+        in_threads(kinds.len(), &kinds, |kind| column(*kind, &uses)).into_iter().unzip();
 
     let line = |name: &str, cells: Vec<String>| {
         let cells: String = cells.iter().map(|cell| format!("{cell:12}")).collect();
@@ -177,10 +181,16 @@ fn each_cell_agrees_with_the_model_or_is_refused_by_name() {
     };
     let mut table = format!("{LEGEND}\n") + &line("", kinds.iter().map(|kind| format!("{kind:?}")).collect());
     for (index, it) in uses.iter().enumerate() {
-        table += &line(it.name, marks.iter().map(|row| row[index].to_owned()).collect());
+        table += &line(it.name, marks.iter().map(|column| column[index].to_owned()).collect());
     }
     assert!(failures.concat().is_empty(), "{}\n{table}", failures.concat().join("\n"));
     if !use_text.is_empty() || !kind_text.is_empty() {
+        for (kind, marks) in kinds.iter().zip(marks) {
+            for (Use { name, .. }, mark) in uses.iter().zip(marks) {
+                let stored = stored_mark(name, *kind).unwrap_or(mark);
+                assert_eq!(mark, stored, "{name}, {kind:?}; only a run of all cells writes table.txt");
+            }
+        }
         return;
     }
     if std::env::var_os("UPDATE_TABLE").is_some() {

@@ -50,7 +50,8 @@ impl World {
 
     /// The lines that have led to the present state.
     pub(crate) fn script(&self) -> String {
-        self.shell.lines.join("\n")
+        let head = "# Run this with `unshare -rm bash`, in an empty directory and with netchan on the PATH.";
+        format!("{head}\n{}", self.shell.lines.join("\n"))
     }
 
     pub(crate) fn save(&mut self) -> Saved {

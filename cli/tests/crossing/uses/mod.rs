@@ -1,4 +1,8 @@
-//! The columns of the table. Each use works in any state of the model, so that seeded runs can try them in any order.
+//! The rows of the table. Each use works in any state of the model, so that seeded runs can try them in any order.
+//!
+//! A use is a function in a list of `USES`, such as `lines` in `writing.rs`. It works on the channel `x`, and changes `world.model` to match.
+//! `world.run` runs a line that may be refused by name, and `world.must` one that may not. Where a use makes no sense, it returns
+//! `End::Senseless` with the reason. A command that has nothing to do with channels goes into [`WITHOUT_CHANNELS`] instead.
 
 mod administration;
 mod copies;
