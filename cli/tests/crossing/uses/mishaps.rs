@@ -79,10 +79,10 @@ fn workers(world: &mut World) -> Outcome {
     let options =
         format!("--wait 50s --group {group} -j 2 --retries 1000 --no-retry-exit 1 --retry-delay 1ms");
     world.must(&format!("rm -f stop; web_worker {group} >/dev/null 2>&1 & web=$!"))?;
-    // The native worker could do all jobs alone.
+    // The native worker could do all jobs alone. Neither gets any once an earlier group has sealed the results.
     if !world.model.is_map && !world.model.records.is_empty() {
         world.must(&format!(
-            "has_answered() {{ all 'x*.*' | grep '\"{group}\"' >/dev/null; }}; soon has_answered"
+            "has_answered() {{ all 'x*.*' | grep '\"{group}\"' >/dev/null || is x.results .sealed; }}; soon has_answered"
         ))?;
     }
     world.must(&format!("command netchan work $CUT_AT/x {options} -- {HANDLER} 2>said & worker=$!"))?;
