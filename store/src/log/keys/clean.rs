@@ -18,7 +18,7 @@ use netchan_proto::limits::MAX_HEADERS;
 use netchan_proto::{AsRecord, NewRecord, Offset, Record, RecordRef};
 
 use super::build::check_codec;
-use super::live::weight;
+use super::live::{Samples, weight};
 use super::recent::MOVED_LEN;
 use super::search::{Search, Stop};
 use crate::LogError;
@@ -40,6 +40,7 @@ pub(super) struct Cleaner {
     next: Offset,
     /// The bytes of the log above which senders wait. There is none while the cleaner rests.
     ceiling: Option<u64>,
+    samples: Samples,
 }
 
 /// A piece of the oldest segment whose live records were moved.
@@ -114,7 +115,7 @@ impl Cleaner {
         let bytes = core.bytes();
         if self.next <= first {
             let (total, live) =
-                if bytes > 2 * segment_len { search.live_bytes(&search.view()?)? } else { (0, 0) };
+                if bytes > 2 * segment_len { search.live_bytes(&search.view()?, &mut self.samples)? } else { (0, 0) };
             let target = 2 * (live + segment_len);
             if total <= target {
                 return Ok(Step::Done);

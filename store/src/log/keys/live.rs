@@ -2,9 +2,13 @@
 //!
 //! It looks at the records at evenly spaced bytes. A sample of keys would miss a few large values among many small ones, and the cleaner
 //! would then move those for ever.
+//!
+//! The samples are kept from one estimate to the next, and only the index is asked about them again. So each part of the log is read once,
+//! while it is new. Later only a bucket may have it.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use netchan_proto::batch::{Batch, RECORD_PREFIX};
 use netchan_proto::keys::index_hash;
 use netchan_proto::{Offset, Record};
@@ -14,8 +18,43 @@ use super::search::{Search, Stop, View};
 use super::table::Key;
 use crate::log::read::Extent;
 
-/// With 64, an estimate is off by about 6 % of the log, and takes a millisecond or two.
+/// With 64, an estimate is off by about 6 % of the log, and takes a millisecond or two. A log that grows has up to twice as many.
 const SAMPLES: u64 = 64;
+/// A log that has shrunk to fewer samples is read again.
+const MIN_SAMPLES: u64 = 48;
+
+/// The records at evenly spaced bytes of a log, without their payloads.
+#[derive(Default)]
+pub(super) struct Samples {
+    /// The oldest comes first.
+    records: Vec<Record>,
+    /// The bytes from one to the next. It is 0 before the first estimate.
+    stride: u64,
+    /// The first offset of the run that has the next sample, or that of an earlier one.
+    run: Offset,
+    /// The distance of the next sample from the beginning of that run.
+    next: u64,
+}
+
+impl Samples {
+    /// Chooses a stride that gives a log of `total` bytes about the right number of samples.
+    fn fit(&mut self, total: u64, seed: u64) {
+        if self.stride == 0 || total / self.stride < MIN_SAMPLES {
+            let stride = (total / SAMPLES).max(1);
+            // The first one is drawn, so that no pattern in the records misleads all estimates.
+            *self = Samples { stride, next: seed % stride, ..Samples::default() };
+        }
+        while total / self.stride > 2 * SAMPLES {
+            // Every second one stays, counted back from the one that comes next.
+            let mut stays = !self.records.len().is_multiple_of(2);
+            self.records.retain(|_| {
+                stays = !stays;
+                stays
+            });
+            self.stride *= 2;
+        }
+    }
+}
 
 /// About the bytes of a record before compression.
 pub(super) fn weight(record: &Record) -> usize {
@@ -24,7 +63,7 @@ pub(super) fn weight(record: &Record) -> usize {
 
 impl Search<'_> {
     /// Returns the bytes of all batches, and about how many of them are live.
-    pub(super) fn live_bytes(&self, view: &View) -> Result<(u64, u64), Stop> {
+    pub(super) fn live_bytes(&self, view: &View, samples: &mut Samples) -> Result<(u64, u64), Stop> {
         let runs = view.runs_from(view.first);
         let ends: Vec<_> = runs.iter().map(|run| run.lock().span.end).collect();
         // A run whose end is damaged has no known length.
@@ -32,26 +71,32 @@ impl Search<'_> {
             Some(ends[at].pos - runs[at].first.pos).filter(|_| ends[at].pos < u64::MAX).unwrap_or(0)
         };
         let total: u64 = (0..runs.len()).map(len).sum();
-        let stride = (total / SAMPLES).max(1);
-        // The first sample moves from one estimate to the next, so that no pattern in the records misleads them all.
-        let mut point = index_hash(self.log.id, &view.end.offset.0.to_le_bytes()) % stride;
-        let mut samples = Vec::new();
+        samples.records.retain(|record| record.offset >= view.first);
+        samples.fit(total, index_hash(self.log.id, &view.end.offset.0.to_le_bytes()));
         for (at, run) in runs.iter().enumerate() {
+            if run.first.offset < samples.run {
+                continue;
+            }
+            if run.first.offset > samples.run {
+                // If the run before is gone, the distance is no longer known, and any within a stride will do.
+                let before = at.checked_sub(1).map_or(0, len);
+                samples.next = samples.next.saturating_sub(before) % samples.stride;
+                samples.run = run.first.offset;
+            }
             let extent =
                 Extent { segment: Arc::clone(&run.segment), end: ends[at].offset, end_pos: ends[at].pos };
-            while point < len(at) {
-                samples.extend(self.record_at(run, &extent, run.first.pos + point)?);
-                point += stride;
+            while samples.next < len(at) {
+                samples.records.extend(self.record_at(run, &extent, run.first.pos + samples.next)?);
+                samples.next += samples.stride;
             }
-            point -= len(at);
         }
-        let count = samples.len() as u128;
-        self.retain_live(view, &mut samples)?;
-        let live = (u128::from(total) * samples.len() as u128).checked_div(count).unwrap_or(total.into());
-        Ok((total, live as u64))
+        let mut live = samples.records.clone();
+        self.retain_live(view, &mut live)?;
+        let share = (u128::from(total) * live.len() as u128).checked_div(samples.records.len() as u128);
+        Ok((total, share.map_or(total, |live| live as u64)))
     }
 
-    /// The record that has the byte at `pos`, if the bytes of each batch are shared among its records by their sizes.
+    /// The record that has the byte at `pos`, without its payload. The bytes of each batch are shared among its records by their sizes.
     fn record_at(&self, run: &Arc<Run>, extent: &Extent, pos: u64) -> Result<Option<Record>, Stop> {
         let mut reader = self.segment(run)?;
         self.log.index_start(extent, reader.file())?;
@@ -70,7 +115,9 @@ impl Search<'_> {
         let mut left =
             records.iter().map(size).sum::<u64>() * pos.saturating_sub(at.pos) / header.stored_len() as u64;
         let has_byte = |record: &&Record| left.checked_sub(size(record)).map(|rest| left = rest).is_none();
-        Ok(records.iter().find(has_byte).map(Record::detach))
+        let Some(mut record) = records.iter().find(has_byte).cloned() else { return Ok(None) };
+        record.payload = Bytes::new();
+        Ok(Some(record.detach()))
     }
 
     /// Drops the records that delete their key, or whose key has a newer record. Only an earlier release can have stored one without a
