@@ -101,6 +101,7 @@ impl LogCore {
         let room = self.room(&retention);
         locked(&self.state).queue.set_room(room);
         if self.limit_reached(&retention, active).is_some() {
+            self.clean_soon();
             return false;
         }
         let mut wake = Vec::new();

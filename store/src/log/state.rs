@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
+use netchan_proto::batch::record::Headers;
 use netchan_proto::batch::{AtomicBatch, BatchBuilder, HEADER_LEN, PRODUCER_PREFIX, RECORD_PREFIX};
 use netchan_proto::{
     Compression, Digest, Durability, Epoch, Offset, ProducerId, Record, RecordRef, Timestamp,
@@ -181,7 +182,7 @@ impl State {
         clock: &dyn Clock,
     ) -> Result<Offset, AppendError> {
         if self.refusal.is_some() || !self.has_own_epoch {
-            self.begin_append(clock)?;
+            self.begin_append(is_bare_deletion(record), clock)?;
         }
         if let Some(recent) = &self.recent {
             recent.check(record)?;
@@ -206,7 +207,7 @@ impl State {
         clock: &dyn Clock,
     ) -> Result<Appended, AppendError> {
         if self.refusal.is_some() || !self.has_own_epoch {
-            self.begin_append(clock)?;
+            self.begin_append(records.iter().all(|record| is_bare_deletion(&record.as_ref())), clock)?;
         }
         if !self.is_current(claim) {
             return Err(AppendError::Superseded);
@@ -247,7 +248,9 @@ impl State {
         clock: &dyn Clock,
     ) -> Result<Offset, AppendError> {
         let (next, count) = (self.queued, batch.len() as u64);
-        self.check_refusal()?;
+        if self.refusal.is_some() {
+            self.check_refusal(count > 0 && batch.records().all(|record| is_bare_deletion(&record)))?;
+        }
         if if_next.is_some_and(|expected| expected != next) {
             return Err(AppendError::Conflict { next });
         }
@@ -309,15 +312,19 @@ impl State {
 
     /// Fails if the log takes no records. Else begins an epoch, for the first append since the log was opened.
     #[cold]
-    fn begin_append(&mut self, clock: &dyn Clock) -> Result<(), AppendError> {
-        self.check_refusal()?;
+    fn begin_append(&mut self, only_deletes: bool, clock: &dyn Clock) -> Result<(), AppendError> {
+        self.check_refusal(only_deletes)?;
         self.begin_epoch(clock);
         Ok(())
     }
 
-    fn check_refusal(&self) -> Result<(), AppendError> {
+    fn check_refusal(&self, only_deletes: bool) -> Result<(), AppendError> {
         if let Some(refusal) = &self.refusal {
             return Err(match refusal {
+                // Such a log cannot be truncated, so nothing else could make it smaller.
+                Refusal::NoSpace(SpaceLimit::Volume) if only_deletes && self.retention.is_latest() => {
+                    return Ok(());
+                }
                 Refusal::Sealed(at) => AppendError::Sealed { at: *at },
                 Refusal::Deleted => AppendError::Deleted,
                 Refusal::Closed => AppendError::Closed,
@@ -507,4 +514,9 @@ impl State {
             Some(Refusal::Sealed(_) | Refusal::NoSpace(_) | Refusal::Stalled(_)) | None => None,
         }
     }
+}
+
+/// Returns true for a deletion without a payload.
+fn is_bare_deletion(record: &RecordRef<'_>) -> bool {
+    record.payload.is_empty() && record.key.is_some() && Headers::decode(record.headers).is_deletion()
 }

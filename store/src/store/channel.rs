@@ -345,6 +345,10 @@ impl Store {
         if self.has_index(meta.id) {
             log.0.begin_index();
         }
+        // An earlier run may have left its cleaning unfinished, or have waited for a cursor.
+        if slot.idle.is_none() && self.0.applies_time_limits.load(Ordering::Relaxed) {
+            log.0.clean_soon();
+        }
         log.0.wake_at_change(slot.reporter.insert(self.0.changes.waker(meta.name.clone())));
         (slot.log, slot.idle, slot.listed) = (Some(log.clone()), None, None);
         Ok(log)

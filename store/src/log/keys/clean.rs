@@ -7,6 +7,8 @@
 //! Senders wait while the log is above a *ceiling*, which is a margin above the size at which cleaning begins. A log may be larger already,
 //! after a cursor has held it or many keys were deleted. Its ceiling then begins at its size, and senders may add a quarter of what is
 //! cleaned. At most half of the log is live, so each pass makes it smaller, and nobody waits for a whole pass.
+//!
+//! Near the end of a volume, the cleaner works for much less gain, since the log could otherwise be full for good.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,6 +35,12 @@ use crate::table_sizes::table_sizes;
 const AT_ONCE: usize = 256;
 /// The margin below the ceiling is so many segments, or a quarter if that is more. With less, senders would wait in each burst.
 const MARGIN: u64 = 8;
+/// A volume is *short* if it would refuse so many further segments. With fewer, senders would be refused before a cleaning has freed any.
+const SHORT_SEGMENTS: u64 = 4;
+/// On a short volume, the old records may be this part of the live ones. With more, senders would wait for ever more moves.
+const SHORT_PART: u64 = 8;
+/// The bytes that moves leave on a full volume. Keys can then still be deleted, whose records need no move.
+const ROOM_FOR_DELETIONS: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Cleaner {
@@ -92,7 +100,7 @@ impl LogCore {
 enum Step {
     Done,
     More,
-    /// A cursor needs the oldest records.
+    /// A cursor needs the oldest records, or the volume has no room to move them.
     Held,
 }
 
@@ -113,14 +121,17 @@ impl Cleaner {
             (Arc::clone(oldest), next.base, state.first())
         };
         let bytes = core.bytes();
+        let is_short = core.env.volume_shortfall(SHORT_SEGMENTS * segment_len) > 0;
         if self.next <= first {
-            let (total, live) =
-                if bytes > 2 * segment_len { search.live_bytes(&search.view()?, &mut self.samples)? } else { (0, 0) };
-            let target = 2 * (live + segment_len);
-            if total <= target {
+            if bytes <= 2 * segment_len && !is_short {
                 return Ok(Step::Done);
             }
-            let usual = target + (MARGIN * segment_len).max(target / 4);
+            let (total, live) = search.live_bytes(&search.view()?, &mut self.samples)?;
+            let target = 2 * (live + segment_len);
+            if total <= if is_short { live + live / SHORT_PART } else { target } {
+                return Ok(Step::Done);
+            }
+            let usual = if is_short { 0 } else { target + (MARGIN * segment_len).max(target / 4) };
             self.ceiling = Some(self.ceiling.unwrap_or(bytes).max(usual));
         }
         // Asked first, since moving records that cannot go would only make the log larger.
@@ -130,7 +141,9 @@ impl Cleaner {
         // After a hold it may go on in the middle of a segment, without an estimate.
         self.ceiling.get_or_insert(bytes);
         if self.next < end {
-            let piece = move_piece(log, &search, &oldest, self.next.max(first))?;
+            let Some(piece) = move_piece(log, &search, &oldest, self.next.max(first))? else {
+                return Ok(Step::Held);
+            };
             let lower = |ceiling: u64| (ceiling + piece.moved + piece.bytes / 4).saturating_sub(piece.bytes);
             (self.next, self.ceiling) = (piece.end, self.ceiling.map(lower));
         }
@@ -148,12 +161,19 @@ impl Cleaner {
     }
 }
 
-/// Appends the live records of the next piece of a segment again.
-fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -> Result<Cleaned, Stop> {
+/// Appends the live records of the next piece of a segment again. Returns `None` if the volume has no room for them.
+fn move_piece(
+    log: &Log,
+    search: &Search<'_>,
+    segment: &Segment,
+    from: Offset,
+) -> Result<Option<Cleaned>, Stop> {
     let is_lost =
         || segment.head(&*log.0.env.disk).is_ok_and(|head| head.is_some_and(|head| head.lost_to.is_some()));
     let piece = match log.read(from, table_sizes().cleaned_bytes) {
-        Err(LogError::Damaged { to, .. }) if is_lost() => return Ok(Cleaned { end: to, bytes: 0, moved: 0 }),
+        Err(LogError::Damaged { to, .. }) if is_lost() => {
+            return Ok(Some(Cleaned { end: to, bytes: 0, moved: 0 }));
+        }
         piece => piece?,
     };
     let (mut records, mut rest, mut next, mut bytes) = (Vec::new(), piece.bytes.clone(), from, 0);
@@ -186,15 +206,23 @@ fn move_piece(log: &Log, search: &Search<'_>, segment: &Segment, from: Offset) -
         let held = Held::new(&log.0);
         let view = search.view()?;
         search.retain_live(&view, &mut records)?;
-        live.get_or_insert_with(|| records.iter().map(weight).sum::<usize>());
+        let size = records.iter().map(weight).sum::<usize>();
+        live.get_or_insert(size);
         if !records.is_empty() {
+            let needed = (size + records.len() * MOVED_LEN) as u64 + ROOM_FOR_DELETIONS;
+            if log.0.env.volume_shortfall(needed) > 0
+                && log.0.env.free_bytes().is_some_and(|free| free < needed)
+            {
+                return Ok(None);
+            }
             records = log.0.append_moved(records, view.end.offset)?;
             drop(held);
             log.sync()?;
         }
     }
     let stored = (piece.bytes.len() - rest.len()) as u64;
-    Ok(Cleaned { end: next, bytes: stored, moved: stored * live.unwrap_or(0) as u64 / bytes.max(1) as u64 })
+    let moved = stored * live.unwrap_or(0) as u64 / bytes.max(1) as u64;
+    Ok(Some(Cleaned { end: next, bytes: stored, moved }))
 }
 
 /// Keeps the recent keys from the visible end on, until it is dropped.

@@ -1,6 +1,6 @@
 //! The work on a log's keys that the committer's threads do between commits: indexing new records, and cleaning.
 //!
-//! Only writing sets it off, so a program that just reads a data directory changes none of its records.
+//! Only writing and serving set it off, so a program that just reads a data directory changes none of its records.
 
 use std::sync::atomic::Ordering;
 
@@ -95,6 +95,14 @@ impl LogCore {
         let state = locked(&self.state);
         if state.retention.is_latest() && state.queued.0 != self.keys.cleaned_at.load(Ordering::Relaxed) {
             self.keys.is_cleaning_due.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Has the cleaner look at a log that keeps the latest records, also if it has no new ones.
+    pub(crate) fn clean_soon(&self) {
+        if locked(&self.state).retention.is_latest() {
+            self.keys.is_cleaning_due.store(true, Ordering::Relaxed);
+            self.schedule_keys();
         }
     }
 

@@ -1,9 +1,11 @@
 //! Channels that keep only the newest record of each key.
 
+use std::sync::Arc;
+
 use netchan_proto::limits::MAX_HEADERS;
 use netchan_proto::wire::CursorKey;
 use netchan_proto::{CursorName, Partitions, Timestamp};
-use netchan_store::{StoreError, WhenFull};
+use netchan_store::{Commit, StoreError, StoreOptions, WhenFull};
 
 use super::*;
 
@@ -108,6 +110,69 @@ fn a_cursor_that_holds_the_log_stops_its_cleaning_until_it_moves() {
     commit(&scene.store);
     assert!((Offset(100)..=passed.offset).contains(&scene.log.first()), "{:?}", scene.log.info());
     assert_eq!(scene.values().len(), 4);
+}
+
+/// NC-KEY-057
+#[test]
+fn a_serving_store_goes_on_with_a_cleaning_after_a_restart_and_a_visitor_does_not() {
+    let scene = Scene::new(1, &holding());
+    scene.set_cursor(scene.end());
+    scene.fill(200, 3);
+    let end = scene.end();
+    scene.store.close();
+    for is_serving in [false, true] {
+        let disk = scene.disk.fork(1);
+        let store = open(&disk);
+        if is_serving {
+            store.apply_time_limits();
+        }
+        let log = store.open_existing(&name("a")).unwrap().unwrap();
+        let scene = Scene { disk, store, log };
+        commit(&scene.store);
+        scene.set_cursor(end);
+        commit(&scene.store);
+        assert_eq!(scene.log.first() > Offset(100), is_serving, "{:?}", scene.log.info());
+    }
+}
+
+/// A store on a volume of 4 MiB that keeps a quarter of it free.
+fn on_small_volume() -> Scene {
+    shrink_tables(true);
+    let disk = sim_disk(1);
+    disk.set_capacity(4 << 20);
+    let options = StoreOptions { commit: Commit::Manual, min_free_percent: 25, ..StoreOptions::default() };
+    let store = Store::open(Arc::new(disk.clone()), options).unwrap();
+    let log = store.create_or_open(&name("a"), &LogOptions { segment_bytes: 64 << 10, ..latest() }).unwrap();
+    Scene { disk, store, log }
+}
+
+/// NC-KEY-056
+#[test]
+fn a_map_that_takes_most_of_its_volume_can_be_replaced_again_and_again() {
+    let scene = on_small_volume();
+    for n in 0..1000 {
+        scene.write(&put(&format!("k{}", n % 200), format!("{n:<8000}")));
+    }
+    assert_eq!(scene.values().len(), 200);
+}
+
+/// NC-KEY-056
+#[test]
+fn a_map_that_has_filled_its_volume_takes_deletions_and_then_records_again() {
+    let scene = on_small_volume();
+    let try_put = |key: &str| {
+        let appended = scene.log.append(&put(key, format!("{:8000}", "")).as_record());
+        commit(&scene.store);
+        appended
+    };
+    let count = (0..).take_while(|n| try_put(&format!("k{n}")).is_ok()).count();
+    assert!(matches!(try_put("late"), Err(AppendError::NoSpace { .. })));
+    // The oldest segments keep all their values, so that these have to be moved first.
+    for n in count / 2..count {
+        scene.write(&NewRecord::deletion(format!("k{n}")));
+    }
+    assert!((0..3).any(|_| try_put("late").is_ok()), "{:?}", scene.log.info());
+    assert_eq!(scene.values().len(), count / 2 + 1);
 }
 
 /// NC-KEY-053
