@@ -43,6 +43,7 @@
 //! | receive by pattern, or from all nodes | `node.receiver_of(pattern)` | [`PatternBuilder`](generic::PatternBuilder) | [`PatternReceiver`](generic::PatternReceiver) |
 //! | send into partitions by key | `.partitions(count)` | [`PartitionedBuilder`](generic::PartitionedBuilder) | [`PartitionedSender`](generic::PartitionedSender) |
 //! | look a key up | `node.lookup(name)` | [`LookupBuilder`](generic::LookupBuilder) | [`Lookup`](generic::Lookup) |
+//! | read a channel as a map | `node.receiver(name).open_map()` | | [`MapReader`](generic::MapReader) |
 //! | share records among workers | `node.worker(name)` | [`WorkerBuilder`](generic::WorkerBuilder) | [`Worker`](generic::Worker), [`Job`](generic::Job), [`Stopper`](workers::Stopper) |
 //! | wait for a worker's result | `sender.call(job)` | | [`Call`](netchan_node::api::sender::Call) |
 //! | use typed values instead of bytes | `.typed::<T>()` | [`TypedBuilder`](typed::TypedBuilder) | [`Typed`](typed::Typed), [`TypedJob`](typed::TypedJob) |
@@ -141,9 +142,9 @@ pub use netchan_tokio::{Node, NodeBuilder, Receiver, ReceiverBuilder, Sender, Se
 pub mod generic {
     #[doc(inline)]
     pub use netchan_node::api::{
-        Job, Lookup, LookupBuilder, Members, Node, NodeBuilder, PartitionedBuilder, PartitionedSender,
-        PatternBuilder, PatternReceiver, PushBuilder, Receiver, ReceiverBuilder, SenderBuilder, Worker,
-        WorkerBuilder,
+        Job, Lookup, LookupBuilder, MapReader, Members, Node, NodeBuilder, PartitionedBuilder,
+        PartitionedSender, PatternBuilder, PatternReceiver, PushBuilder, Receiver, ReceiverBuilder,
+        SenderBuilder, Worker, WorkerBuilder,
     };
 }
 

@@ -75,6 +75,8 @@ pub use deprecated::*;
 pub use error::{AppendError, KeyCheck, LogError, StoreError};
 #[doc(hidden)]
 pub use journal::is_foreign as has_foreign_journal;
+#[doc(hidden)]
+pub use log::Pass;
 pub use log::{
     Appended, Batches, Buffer, BufferPool, ChangeCount, ChannelSettings, Claim, Lag, Log, Part, Resolved,
     RolledBack, TailRead, Watermark, check_limits,

@@ -33,6 +33,11 @@ macro_rules! common_handles {
         /// The [generic type](netchan_node::api::LookupBuilder) has the full description and an example.
         pub type LookupBuilder = $crate::api::LookupBuilder<$runtime>;
 
+        /// Reads a channel as a map. Made by [`ReceiverBuilder::open_map`].
+        ///
+        /// The [generic type](netchan_node::api::MapReader) has the full description and an example.
+        pub type MapReader = $crate::api::MapReader<$runtime>;
+
         /// Gets jobs: the records of a channel, shared with other workers. Made by [`Node::worker`].
         ///
         /// The [generic type](netchan_node::api::Worker) has the full description and an example.

@@ -14,6 +14,7 @@ pub mod lane;
 #[doc(hidden)]
 pub use netchan_store::files;
 mod lookup;
+mod map_reader;
 mod members;
 mod node;
 mod node_builder;
@@ -35,6 +36,7 @@ pub mod worker;
 
 pub use self::handles::Handles;
 pub use self::lookup::{History, Lookup, LookupBuilder, Newest};
+pub use self::map_reader::{MapChange, MapReader};
 pub use self::members::{MemberEvent, Members};
 pub use self::node::Node;
 pub use self::node_builder::NodeBuilder;

@@ -32,8 +32,8 @@ pub use crate::api::sender::RecordSink;
 pub use crate::api::sender::{AckFuture, Appended, SendFuture};
 pub use crate::api::worker::{Outcome, Stopper};
 pub use crate::api::{
-    History, MemberEvent, Newest, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver,
-    Typed, TypedBuilder, TypedJob, TypedPatternReceiver,
+    History, MapChange, MemberEvent, Newest, PartitionedBuilder, PartitionedSender, PatternBuilder,
+    PatternReceiver, Typed, TypedBuilder, TypedJob, TypedPatternReceiver,
 };
 pub use crate::client::pattern::{ChannelPositions, MERGE_WINDOW, Received};
 pub use crate::client::publisher::Producer;

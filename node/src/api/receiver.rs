@@ -370,6 +370,10 @@ impl<Rt: Runtime> Receiver<Rt> {
         })
     }
 
+    pub(super) fn has_caught_up(&mut self) -> bool {
+        self.driver().machine.has_caught_up()
+    }
+
     /// Returns an event that has happened already. Unlike `poll_event`, it does not read the socket.
     pub(super) fn queued_event(&mut self) -> Option<Event> {
         self.driver().machine.poll_event()

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use netchan_proto::{CursorName, Filter, Side, Start, Timestamp};
 
-use crate::api::Receiver;
 use crate::api::handles::Handles;
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
+use crate::api::{MapReader, Receiver};
 use crate::client::GiveUp;
 use crate::client::locate::{ByName, IfMissing};
 use crate::client::receiver::options::fixed_window;
@@ -172,6 +172,29 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
 }
 
 impl<Rt: Runtime> ReceiverBuilder<Rt> {
+    /// Opens a reader that takes the channel for a map from keys to their newest records. It begins with the earliest record.
+    ///
+    /// A [`filter`](Self::filter) should test only the key. The reader would otherwise keep a value that a record has replaced which does not match.
+    ///
+    /// # Errors
+    /// Like [`open`](Self::open); [`ErrorKind::Config`] with another start, an end or a cursor, since the map would lack keys.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn open_map(self) -> Rt::Output<Result<MapReader<Rt>, Error>> {
+        let whole = self.0.try_set(|options| {
+            let is_whole =
+                matches!(options.start, Start::Latest | Start::Earliest) && options.until.is_none();
+            if !is_whole || options.cursor.is_some() {
+                let text = "a map is read from the earliest record on, without from(), until() or a cursor";
+                return Err(Error::new(ErrorKind::Config, text).of(&options.name));
+            }
+            options.start = Start::Earliest;
+            Ok(())
+        });
+        Rt::try_run(async move { ReceiverBuilder(whole).opened().await.map(MapReader::new) })
+    }
+
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
         let trails = self.0.trails;
         let (mut options, destination) = self.0.resolve()?;

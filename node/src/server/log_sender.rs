@@ -23,7 +23,7 @@ use netchan_proto::filter::apply::Filtered;
 use netchan_proto::limits::{FILTER_TURN, MAX_DATA, MAX_OUTBOUND_BYTES, PROGRESS_INTERVAL};
 use netchan_proto::wire::{End, ErrorFrame, Gap, GapReason, Progress, StreamId};
 use netchan_proto::{Compression, ErrorCode, Instant, Offset};
-use netchan_store::{Log, LogError, Part, TailRead, Watermark};
+use netchan_store::{Log, LogError, Part, Pass, TailRead, Watermark};
 
 pub(super) use self::waiting::Wait;
 use super::error_frame::error_frame;
@@ -69,6 +69,8 @@ pub(super) struct LogSender {
     first: Offset,
     /// Where to continue after a gap that is not reported yet, and why.
     pending_gap: Option<(Offset, GapReason)>,
+    /// Holds the cleaning of a map until the receiver has reached the end that the log had at its start, or at its last gap.
+    pass: Option<Pass>,
     last_progress: Option<Instant>,
     waker: Waker,
     progress: Arc<StreamProgress>,
@@ -138,6 +140,7 @@ impl LogSender {
     ) -> LogSender {
         LogSender {
             stream,
+            pass: log.begin_pass(next),
             log,
             next: BytePosition::start_of(next),
             run: None,
@@ -182,6 +185,7 @@ impl LogSender {
 
     /// One step of a turn: sends one frame, or finds out what to send next.
     fn step(&mut self, turn: &mut Turn<'_>) -> Result<Flow, ErrorFrame> {
+        self.pass.take_if(|pass| !pass.advance(self.next.offset));
         let room = turn.room(self.stream);
         if let Some(flow) = self.report_filtered(room, turn) {
             return Ok(flow);
@@ -621,6 +625,7 @@ impl LogSender {
         }
         shared.send_gap(self.stream, &Gap { from, to, why, epoch: self.log.epoch_before(to) });
         self.next = BytePosition::start_of(to);
+        self.pass = self.log.begin_pass(to);
         if let Some(filter) = &mut self.filter {
             filter.set_covered(to, None);
         }
@@ -642,6 +647,10 @@ impl LogSender {
         if let Some(filter) = &mut self.filter {
             filter.queue_skip(self.next.offset, now);
         }
+    }
+
+    pub(super) fn take_pass(&mut self) -> Option<Pass> {
+        self.pass.take()
     }
 
     /// Whether all records in the log were sent, including those that are not visible yet.

@@ -17,7 +17,7 @@ use netchan_proto::wire::{
     End, ErrorFrame, Gap, GapReason, Open, Opened, ReaderKind, Seek, Seeked, StreamId, Truncated,
 };
 use netchan_proto::{ChannelName, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
-use netchan_store::{ChannelUse, Log, LogError, Store};
+use netchan_store::{ChannelUse, Log, LogError, Pass, Store};
 
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded};
@@ -103,6 +103,8 @@ pub(super) struct ReadStream {
     in_use: Option<ChannelUse>,
     /// SEEK frames without a reply. A job handles the first.
     seeks: VecDeque<Seek>,
+    /// The pass from before a seek, until the next one begins. A cleaning that has waited for it would otherwise take the new start.
+    earlier_pass: Option<Pass>,
     state: State,
     /// It was woken since it last looked for its channel or for records.
     is_woken: bool,
@@ -137,6 +139,7 @@ impl ReadStream {
             log: None,
             in_use: None,
             seeks: VecDeque::new(),
+            earlier_pass: None,
             state: State::Resolving,
             waker: Waker::from(Arc::clone(&stream_waker)),
             stream_waker,
@@ -179,6 +182,9 @@ impl ReadStream {
         self.seeks.push_back(seek);
         if self.seeks.len() == 1 {
             shared.read_memory.forget(self.id);
+            if let State::Sending(sender) = &mut self.state {
+                self.earlier_pass = sender.take_pass();
+            }
             self.state = State::Resolving;
             self.resolve_seek(shared);
         }
@@ -247,6 +253,7 @@ impl ReadStream {
         let filter = filter.map(|filter| FilterState::new(filter, log.id(), next, visible_end));
         let sender = LogSender::new(self.id, log, next, self.waker.clone(), progress, filter, readable);
         self.state = State::Sending(Box::new(sender));
+        self.earlier_pass = None;
         Step::Moved
     }
 

@@ -5,7 +5,8 @@
 //!
 //! | cause | needed records stay |
 //! |---|---|
-//! | a limit of age, size, number or free space; the cleaning of keys | up to the size of the hold |
+//! | a limit of age, size, number or free space | up to the size of the hold |
+//! | the cleaning of keys | the same; and those that a reader's pass needs, for as long as the cleaner may wait |
 //! | room for new records | only in a queue |
 //! | the idle time of the channel | until the channel and those cursors have been silent for [`SILENCE`] |
 //!
@@ -24,8 +25,10 @@ use crate::table_sizes::table_sizes;
 
 /// Why records are to go.
 pub(crate) enum Cause<'a> {
-    /// A limit of retention is exceeded or the records are out of date, and the log has so many bytes.
+    /// A limit of retention is exceeded, and the log has so many bytes.
     Limit { bytes: u64 },
+    /// The records are out of date, or moved. `may_wait` is true while the log and its volume have room for the sake of a reader.
+    Cleaning { bytes: u64, may_wait: bool },
     /// New records need the room.
     Room,
     /// The channel's idle time is over, and it has been unused for so long.
@@ -53,16 +56,19 @@ impl LogCore {
     /// Decides whether the records before `before` may go. If a limit or a lack of room has to wait, the log is trimmed again once the
     /// cursors have moved.
     pub(crate) fn may_remove(&self, retention: &Retention, before: Offset, cause: Cause<'_>) -> bool {
+        if matches!(cause, Cause::Cleaning { may_wait: true, .. }) && self.is_held_by_pass(before) {
+            return false;
+        }
         let (Some(hold), Some(this)) = (retention.hold_cursors, self.this.upgrade()) else { return true };
         let (pins, is_queue) = (&self.env.pins, retention.is_queue());
         match cause {
             Cause::Room => !is_queue || !pins.is_pinned(&this, before, is_queue),
-            Cause::Limit { .. } if !pins.is_pinned(&this, before, is_queue) => true,
-            Cause::Limit { bytes } if bytes <= hold => {
+            Cause::Limit { .. } | Cause::Cleaning { .. } if !pins.is_pinned(&this, before, is_queue) => true,
+            Cause::Limit { bytes } | Cause::Cleaning { bytes, .. } if bytes <= hold => {
                 tracing::debug!(channel = %self.name, before = before.0, bytes, "kept for cursors");
                 false
             }
-            Cause::Limit { bytes } => {
+            Cause::Limit { bytes } | Cause::Cleaning { bytes, .. } => {
                 tracing::warn!(
                     channel = %self.name, before = before.0, bytes, max = hold,
                     "removing records that cursors have not reached: the channel is too large to keep them"

@@ -75,6 +75,7 @@ pub(crate) use closed::{CloseNote, info_without_opening, sealed_digest};
 pub(crate) use handle::Env;
 pub use handle::Log;
 pub(crate) use idle::IdleLog;
+pub use keys::Pass;
 pub use lag::Lag;
 pub(crate) use log_clock::{Reading, time_ahead};
 pub(crate) use recover::{Past, open};

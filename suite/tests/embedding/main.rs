@@ -6,6 +6,7 @@ mod appends;
 mod handle;
 mod keys;
 mod kills;
+mod maps;
 mod place;
 mod process;
 mod promises;

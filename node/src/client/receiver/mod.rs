@@ -133,6 +133,11 @@ impl ReceiverCore {
         self.subscription.receiver.tail()
     }
 
+    /// Returns true if all records were given out that the channel had when reading began, or at the last seek.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.subscription.receiver.has_caught_up()
+    }
+
     /// The channel.
     pub fn name(&self) -> &ChannelName {
         self.subscription.name()

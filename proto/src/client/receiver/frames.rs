@@ -95,6 +95,9 @@ impl Receiver {
             self.position = Position { log: opened.log, epoch: opened.epoch, offset: opened.start };
             self.has_position = true;
         }
+        if opened.next >= opened.start {
+            self.first_end = self.first_end.min(opened.next);
+        }
         // A sealed channel reports its own end. If the end is before the start, TRUNCATED comes first and sets it.
         self.end_time.see_opened(opened.clock, now);
         if !self.follow && !opened.sealed && opened.next >= opened.start {

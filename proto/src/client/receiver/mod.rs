@@ -82,6 +82,8 @@ pub struct Receiver {
     /// The first offset and the first time that are not wanted.
     end_offset: Offset,
     end_time: EndTime,
+    /// The channel's end when the sender answered the first OPEN, or the last seek.
+    first_end: Offset,
     /// True to grant credit for a batch that is larger than the window.
     allows_large_batch: bool,
     window_grows: bool,
@@ -125,6 +127,7 @@ impl Receiver {
             before_wait: None,
             end_offset: Offset::NONE,
             end_time: EndTime::new(None),
+            first_end: Offset::NONE,
             allows_large_batch: true,
             window_grows: false,
             partitions: None,
@@ -168,6 +171,12 @@ impl Receiver {
     #[inline]
     pub fn tail(&self) -> Offset {
         self.incoming.tail()
+    }
+
+    /// True if all records were given out that the channel had when reading began, or at the last seek.
+    #[doc(hidden)]
+    pub fn has_caught_up(&self) -> bool {
+        self.rollback == Rollback::No && self.position.offset >= self.first_end
     }
 
     /// True if the receiver has ended at the channel's seal.
@@ -313,6 +322,7 @@ impl Receiver {
         self.discard_batches();
         self.clear_awaited();
         (self.end_offset, self.is_sealed) = (Offset::NONE, false);
+        self.first_end = Offset::NONE;
         self.pending_seek = self.incoming.seek(start);
     }
 

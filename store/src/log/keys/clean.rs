@@ -35,6 +35,9 @@ use crate::table_sizes::table_sizes;
 const AT_ONCE: usize = 256;
 /// The margin below the ceiling is so many segments, or a quarter if that is more. With less, senders would wait in each burst.
 const MARGIN: u64 = 8;
+/// The cleaning waits for a [pass](super::pass) until the log has so many times the size at which it is cleaned. A reader at half the
+/// senders' rate needs two and a half.
+const HELD_FOR_PASS: u64 = 4;
 /// A volume is *short* if it would refuse so many further segments. With fewer, senders would be refused before a cleaning has freed any.
 const SHORT_SEGMENTS: u64 = 4;
 /// On a short volume, the old records may be this part of the live ones. With more, senders would wait for ever more moves.
@@ -48,6 +51,8 @@ pub(super) struct Cleaner {
     next: Offset,
     /// The bytes of the log above which senders wait. There is none while the cleaner rests.
     ceiling: Option<u64>,
+    /// The bytes of the log above which it is cleaned, by the last estimate.
+    target: u64,
     samples: Samples,
 }
 
@@ -100,7 +105,7 @@ impl LogCore {
 enum Step {
     Done,
     More,
-    /// A cursor needs the oldest records, or the volume has no room to move them.
+    /// A cursor or a reader needs the oldest records, or the volume has no room to move them.
     Held,
 }
 
@@ -128,6 +133,7 @@ impl Cleaner {
             }
             let (total, live) = search.live_bytes(&search.view()?, &mut self.samples)?;
             let target = 2 * (live + segment_len);
+            self.target = target;
             if total <= if is_short { live + live / SHORT_PART } else { target } {
                 return Ok(Step::Done);
             }
@@ -135,7 +141,9 @@ impl Cleaner {
             self.ceiling = Some(self.ceiling.unwrap_or(bytes).max(usual));
         }
         // Asked first, since moving records that cannot go would only make the log larger.
-        if !core.may_remove(&retention, end, Cause::Limit { bytes }) {
+        let may_wait = !is_short && bytes <= HELD_FOR_PASS * self.target;
+        let cause = || Cause::Cleaning { bytes, may_wait };
+        if !core.may_remove(&retention, end, cause()) {
             return Ok(Step::Held);
         }
         // After a hold it may go on in the middle of a segment, without an estimate.
@@ -156,7 +164,7 @@ impl Cleaner {
         if writer.is_stopped {
             return Ok(Step::Done);
         }
-        let may_go = core.may_remove(&writer.options.retention, end, Cause::Limit { bytes });
+        let may_go = core.may_remove(&writer.options.retention, end, cause());
         Ok(if may_go && core.remove_oldest(&oldest) { Step::More } else { Step::Held })
     }
 }

@@ -18,7 +18,7 @@
 //! | `run`, `memory` | a run and its caches; the budget for those of all logs |
 //! | `search`, `build` | a search through the runs; adding records to them |
 //! | `lookup`, `condition` | what readers and senders call |
-//! | `live`, `clean` | how much of a log is still current; moving that out of the oldest segment |
+//! | `live`, `clean`, `pass` | how much of a log is still current; moving that out of the oldest segment; the readers that this waits for |
 //! | `upkeep` | the work in the background |
 //!
 //! Locks are taken in the order cleaner, writer, building, saving, run, state. Nobody opens a file while it holds the lock of a run, since
@@ -32,6 +32,7 @@ mod file;
 mod live;
 mod lookup;
 mod memory;
+mod pass;
 mod reader;
 mod recent;
 mod run;
@@ -47,6 +48,7 @@ use netchan_proto::{Keys, Offset};
 
 use self::clean::Cleaner;
 pub(super) use self::memory::KeyMemory;
+pub use self::pass::Pass;
 pub(super) use self::recent::Recent;
 use self::run::Run;
 use self::upkeep::Turn;
@@ -76,6 +78,7 @@ pub(super) struct KeyIndex {
     /// The visible end when the cleaner last found nothing to do.
     cleaned_at: AtomicU64,
     cleaner: Mutex<Cleaner>,
+    passes: Mutex<Vec<Weak<pass::Progress>>>,
 }
 
 impl KeyIndex {

@@ -112,6 +112,40 @@ fn a_cursor_that_holds_the_log_stops_its_cleaning_until_it_moves() {
     assert_eq!(scene.values().len(), 4);
 }
 
+/// NC-KEY-059
+#[test]
+fn the_cleaning_waits_for_a_reader_at_half_the_rate_and_goes_on_after_it() {
+    // The head of a smaller segment would be much of the log's size.
+    let scene = Scene::new(1, &LogOptions { segment_bytes: 64 << 10, ..latest() });
+    scene.fill(2400, 1000);
+    let mut next = scene.log.first();
+    let pass = scene.log.begin_pass(next).unwrap();
+    while pass.advance(next) {
+        scene.fill(2, 2);
+        assert!(scene.log.first() <= next, "overtaken at {next}");
+        next = next.plus(1);
+    }
+    drop(pass);
+    commit(&scene.store);
+    assert!(scene.log.first() > next, "{:?}", scene.log.info());
+}
+
+/// NC-KEY-059
+#[test]
+fn neither_a_reader_that_hangs_nor_one_after_another_let_the_log_grow_without_a_bound() {
+    let scene = Scene::new(1, &latest());
+    scene.fill(100, 10);
+    let first = scene.log.first();
+    let _hanging = scene.log.begin_pass(first).unwrap();
+    scene.fill(100, 10);
+    assert!(scene.log.first() > first);
+    for _ in 0..100 {
+        let _next = scene.log.begin_pass(scene.log.first()).unwrap();
+        scene.fill(20, 10);
+        assert!(scene.log.info().bytes < 20 * SEGMENT, "{:?}", scene.log.info());
+    }
+}
+
 /// NC-KEY-057
 #[test]
 fn a_serving_store_goes_on_with_a_cleaning_after_a_restart_and_a_visitor_does_not() {

@@ -1,6 +1,6 @@
 //! Schedules with lookups.
 
-use netchan_node::api::prelude::{Keys, NewRecord, Settings};
+use netchan_node::api::prelude::{Keys, MapChange, NewRecord, Settings};
 
 use super::async_runtime::AsyncRuntime;
 use super::channel::Fixture;
@@ -21,9 +21,23 @@ pub(crate) async fn look_up<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64
         }
     };
     let typed = A::future(pair.client.lookup(&target).json::<u64>().open()).await.unwrap();
+    let mut map = loop {
+        let opening = A::future(pair.client.receiver(&target).open_map());
+        if let Some(opened) =
+            counts.cut("ReceiverBuilder::open_map", DropAfter::random(rng), opening).await.ready()
+        {
+            break opened.unwrap();
+        }
+    };
     for number in 0..rng.u64(5..20) {
         let key = number.to_string();
         sender.append_with([(number, NewRecord::default().key(key.clone()))]).await.unwrap();
+        loop {
+            match counts.cut("MapReader::next", DropAfter::random(rng), A::future(map.next())).await.ready() {
+                Some(Ok(Some(MapChange::Put(put, _)))) => break assert_eq!(put, key),
+                other => assert!(matches!(other, None | Some(Ok(Some(_)))), "{other:?}"),
+            }
+        }
         let when = DropAfter::random(rng);
         if let Some(newest) = counts.cut("Lookup::get", when, A::future(plain.get(&key))).await.ready() {
             assert_eq!(newest.unwrap().record.unwrap().payload, key);
