@@ -29,6 +29,7 @@ pub(super) struct Report<'a> {
     status: Status,
     new: u64,
     replaced: u64,
+    removed: u64,
     repeats: u64,
     outdated: u64,
     rejected: u64,
@@ -54,6 +55,7 @@ impl<'a> Report<'a> {
             status,
             new: 0,
             replaced: 0,
+            removed: 0,
             repeats: 0,
             outdated: 0,
             rejected: 0,
@@ -148,8 +150,9 @@ impl<'a> Report<'a> {
     pub(super) fn loaded(
         &mut self,
         records: &[Received],
-        Loaded { outcomes, left_out, unfilled, files, doubts, .. }: Loaded,
+        Loaded { outcomes, left_out, unfilled, files, doubts, removed, .. }: Loaded,
     ) {
+        self.removed += removed.len() as u64;
         if records.is_empty() {
             return;
         }
@@ -203,6 +206,9 @@ impl<'a> Report<'a> {
                 doubts.iter().for_each(|doubt| print_doubt(doubt, &format!("{}: row {id}", place()), status));
             }
             match outcome {
+                // The cleaning has moved it, and nobody has sent it again.
+                Outcome::Taken(_, Change::Repeat | Change::Deleted | Change::Older(_))
+                    if record.first_timestamp() != record.timestamp => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
                 Outcome::Held(_) | Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
                 Outcome::Taken(id, Change::Deleted) => {
@@ -334,7 +340,7 @@ impl<'a> Report<'a> {
     }
 
     fn taken(&self) -> u64 {
-        self.new + self.replaced + self.repeats + self.outdated
+        self.new + self.replaced + self.removed + self.repeats + self.outdated
     }
 
     pub(super) fn has_only_rejects(&self) -> bool {
@@ -358,6 +364,7 @@ impl<'a> Report<'a> {
         let counts = [
             (self.new, "new"),
             (self.replaced, "changed"),
+            (self.removed, "deleted"),
             (self.repeats, "repeated"),
             (self.outdated, "outdated"),
             (self.rejected, "rejected"),

@@ -2,6 +2,7 @@
 
 mod each_key;
 mod kills;
+mod load;
 mod release;
 mod settings;
 

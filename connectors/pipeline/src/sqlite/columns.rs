@@ -129,6 +129,12 @@ impl Columns {
         })
     }
 
+    /// Deletes a row, and returns whether there was one.
+    pub(super) fn delete(&self, connection: &Connection, id: &str) -> rusqlite::Result<bool> {
+        let delete = format!("DELETE FROM {} WHERE {} = ?1", self.table, quoted(self.key()));
+        Ok(connection.prepare_cached(&delete)?.execute([id])? > 0)
+    }
+
     /// Returns how to insert the row, or update the version `before` it, and the doubts about its numbers. Columns for which neither has a
     /// field keep their values or defaults.
     ///

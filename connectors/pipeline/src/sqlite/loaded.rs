@@ -11,6 +11,8 @@ use crate::by::By;
 pub struct Loaded {
     /// One for each record.
     pub outcomes: Vec<Outcome>,
+    /// The IDs of the rows that were removed, because their keys are deleted.
+    pub removed: Vec<String>,
     /// Numbers that may not be stored as they were meant, by the index of their record.
     pub doubts: BTreeMap<usize, Vec<Doubt>>,
     /// Names of fields that the table has no place for.
@@ -42,6 +44,8 @@ pub enum Outcome {
     Held(String),
     /// The ID, and what the record means for its row.
     Taken(String, Change),
+    /// It deletes its key. The row is among the [removed](Loaded::removed) ones, if the key had one.
+    Deletion,
 }
 
 /// Why a record is rejected. It is displayed as a clause: "it has no field id".

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use netchan::{ChannelPositions, CursorName, Filter, LogId, Position, Received};
+use netchan::{ChannelPositions, CursorName, Filter, LogId, Offset, Position, Received};
 use netchan_formats::FieldPath;
 
 use super::held::Held;
@@ -240,6 +240,16 @@ impl Loader {
     /// The database cannot be written.
     pub fn roll_back(&self, end: Position) -> Result<()> {
         self.table.roll_back(end)
+    }
+
+    /// Notes a gap in a map, after which the channel has had this `end`. Returns false if its rows cannot be judged by what comes until
+    /// there, because loaders with other options have written some.
+    pub(super) fn begin_pass(&self, log: LogId, end: Offset) -> Result<bool> {
+        let is_alone = self.saved.other_options.is_empty();
+        if is_alone {
+            self.table.begin_pass(log, end)?;
+        }
+        Ok(is_alone)
     }
 
     /// Returns whether the next transaction is known to fail with [`Error::Moved`].

@@ -1,6 +1,6 @@
 //! Loads JSON records into a SQLite table: a row for each ID, written in one transaction with the position after its record.
 //!
-//! A later record of an ID replaces its row. A record that cannot be a row goes into the table `NAME_rejects`. `docs/load.md` in the
+//! A later record of an ID replaces its row, and a deletion of its key removes it. A record that cannot be a row goes into the table `NAME_rejects`. `docs/load.md` in the
 //! repository has the rules. Transactions block the calling thread.
 //!
 //! ```
@@ -28,9 +28,10 @@
 //! ```
 
 // `rows` takes each record through these steps: `row` reads it, `versions` decides whether it replaces the row of its ID, `columns` converts
-// its fields, and `upsert` writes it or `rejects` keeps it.
+// its fields, and `upsert` writes it or `rejects` keeps it. `deletions` finds the rows of deleted keys.
 mod column;
 mod columns;
+mod deletions;
 mod event;
 mod functions;
 mod held;

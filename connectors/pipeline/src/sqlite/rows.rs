@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use netchan::{Offset, Position, Received};
+use netchan::{ChannelPositions, LogId, Offset, Position, Received};
 use netchan_formats::headers::INVALID;
 use netchan_formats::{FieldPath, Loss};
 use rusqlite::Connection;
 
 use super::columns::Columns;
+use super::deletions::Deletions;
 use super::held::Held;
 use super::loaded::{Cause, Change, Loaded, Outcome, Reason};
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
 use super::schema::Schema;
-use super::upsert::Failure;
+use super::upsert::{Failure, is_refusal};
 use super::versions::{Version, Versions};
 use super::{file_of, header, may_repeat};
 use crate::error::Result;
@@ -31,6 +32,7 @@ pub(super) struct Rows<'a> {
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
+    pub(super) deletions: Deletions<'a>,
 }
 
 impl Rows<'_> {
@@ -51,6 +53,9 @@ impl Rows<'_> {
         }
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
+            _ if received.record.is_deletion() => {
+                self.delete(received, position.map_or(LogId::NONE, |position| position.log), loaded)?
+            }
             parsed if received.record.headers().get(INVALID).is_some() => {
                 let key = received.record.key().map(|key| String::from_utf8_lossy(key).into_owned());
                 let id = parsed.ok().map(|(id, _)| id).or(key).or_else(|| id_of_damaged(payload, self.key));
@@ -99,7 +104,47 @@ impl Rows<'_> {
         {
             self.rejects.add(received, id.as_deref(), &why.text)?;
         }
+        if let Outcome::Taken(id, _) | Outcome::Held(id) | Outcome::Rejected { id: Some(id), .. } = &outcome
+            && !self.connection.is_autocommit()
+        {
+            self.deletions.keep(id)?;
+        }
         Ok(outcome)
+    }
+
+    /// Removes the rows of a key.
+    fn delete(&self, Received { record, .. }: &Received, log: LogId, loaded: &mut Loaded) -> Result<Outcome> {
+        for id in self.deletions.deleted_by(record, log)? {
+            let why = match self.refused.get(&loaded.outcomes.len()) {
+                Some(why) => why.clone(),
+                None => match self.columns.delete(self.connection, &id) {
+                    Err(error) if is_refusal(&error) => {
+                        Cause::Refused.since(format!("the table refuses to delete its row: {error}"))
+                    }
+                    was_there => {
+                        let was_there = was_there?;
+                        self.deletions.forget(&id)?;
+                        loaded.removed.extend(was_there.then_some(id));
+                        continue;
+                    }
+                },
+            };
+            return Ok(Outcome::Rejected { id: Some(id), why, has_row: true });
+        }
+        Ok(Outcome::Deletion)
+    }
+
+    /// Removes the rows whose keys were deleted in a gap of a map, if these positions show that.
+    ///
+    /// # Errors
+    /// The transaction has failed, or a trigger refuses it.
+    pub(super) fn remove_overdue(&self, positions: &ChannelPositions, loaded: &mut Loaded) -> Result<()> {
+        for id in self.deletions.overdue(positions)? {
+            let was_there = self.columns.delete(self.connection, &id)?;
+            self.deletions.forget(&id)?;
+            loaded.removed.extend(was_there.then_some(id));
+        }
+        Ok(())
     }
 
     /// The outcome of a record that is no row, but may have an ID.

@@ -2,11 +2,15 @@
 //!
 //! The database alone knows where to continue. Whenever it has another position than expected, receiving begins anew from there.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::mem;
 use std::time::Duration;
 
-use netchan::{ChannelPositions, ErrorKind, Node, Pattern, Position, Received, Start, Target, unless_silent};
+use netchan::{
+    ChannelPositions, ErrorKind, Filter, GapReason, LogId, Node, Offset, Pattern, Position, Received, Start,
+    Target, parse_pattern, unless_silent,
+};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
@@ -19,6 +23,8 @@ use crate::source::{Next, Source, TRAIL_INTERVAL};
 const TICK: Duration = TRAIL_INTERVAL;
 /// The pause between attempts at a locked database. SQLite blocks while it waits, so this is when the caller can stop.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
+/// So many passes over a map may end at a gap, one after another, before that is reported.
+const MAX_OVERTAKEN: u32 = 4;
 
 impl Loader {
     /// Loads the records from the saved positions to the end, as `netchan load` does. The name of a channel stands for its partitions too.
@@ -37,14 +43,15 @@ impl Loader {
         selection.is_of_all = options.is_of_all;
         selection.patience = options.patience;
         selection.follows = options.follows;
-        selection.filter = options.filter;
+        selection.filter = options.filter.map(with_deletions);
         selection.reports_deletions = true;
         selection.trailing_cursor = options.trailing_cursor;
         let channel = options.target.parse().ok().filter(|_| !selection.is_of_many());
-        let mut load = Load { loader: self, node, selection, channel, on_event };
+        let mut load = Load { loader: self, node, selection, channel, passes: BTreeMap::new(), on_event };
         loop {
             match load.receive().await {
                 Ok(Ended::Done) => return Ok(()),
+                Ok(Ended::Early) => {}
                 Ok(Ended::Sealed) => load.selection.follows = false,
                 Ok(Ended::Partitioned) => load.selection.target += "@*",
                 Err(Error::Moved) => {
@@ -82,6 +89,8 @@ pub async fn unlocked<T>(
 /// Why a receiver has ended.
 enum Ended {
     Done,
+    /// A map has to be read on, or its gap has to be met again.
+    Early,
     /// A receiver by pattern would wait for ever for another channel of the name. One that does not follow takes the rest.
     Sealed,
     Partitioned,
@@ -93,7 +102,16 @@ struct Load<'a, F> {
     selection: Selection,
     /// The target, if it is one channel of one node.
     channel: Option<Target>,
+    /// The maps that have had a gap.
+    passes: BTreeMap<LogId, Pass>,
     on_event: F,
+}
+
+/// The way from a gap in a map to an end at which all its keys have come again.
+struct Pass {
+    end: Offset,
+    /// The passes right before it that have ended at a gap.
+    overtaken: u32,
 }
 
 /// The state of one receiver, as its records and events have shown it.
@@ -154,6 +172,11 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             Ok(Next::Loss(error)) if error.kind() == ErrorKind::Deleted => {
                 self.loader.deleted.extend(error.log().filter(|_| error.why().is_none()));
             }
+            Ok(Next::Loss(error))
+                if matches!(error.kind(), ErrorKind::Gap { why: GapReason::Retention, .. }) =>
+            {
+                return self.see_gap(error).await;
+            }
             Ok(Next::Loss(error)) => {
                 // It is noted before any record that is sent again, which could otherwise undo a correction.
                 if let Some(end) = rolled_back_to(&error, source) {
@@ -165,7 +188,12 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
                 self.release(source).await?;
                 self.transact(Loader::forget_deleted).await?;
                 source.trail(self.loader.stored()).await?;
-                return Ok(Some(Ended::Done));
+                // The cleaning may have moved keys beyond the end that the receiver had at its start.
+                let positions = source.positions();
+                let is_early = |(_, at): (_, &Position)| {
+                    self.passes.get(&at.log).is_some_and(|pass| at.offset < pass.end)
+                };
+                return Ok(Some(if positions.iter().any(is_early) { Ended::Early } else { Ended::Done }));
             }
             Ok(Next::Failed(error)) if self.channel.is_none() => (self.on_event)(Event::Failed(error)),
             Err(error) if error.kind() == ErrorKind::NoChannel && self.has_partitions().await => {
@@ -174,6 +202,44 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             Ok(Next::Failed(error)) | Err(error) => return Err(error.into()),
         }
         Ok(None)
+    }
+
+    /// Reports records that retention has removed. A map has lost none: its values come again, and the other keys are deleted.
+    async fn see_gap(&mut self, gap: netchan::Error) -> Result<Option<Ended>> {
+        let end = match unless_silent(None, self.end_of_map(&gap)).await {
+            Some(Ok(end)) => end,
+            Some(Err(error)) if !error.is_retryable() => None,
+            _ => return Ok(Some(Ended::Early)),
+        };
+        if let (Some(end), Some(log), ErrorKind::Gap { from, .. }) = (end, gap.log(), gap.kind())
+            && self.transact(|loader| loader.begin_pass(log, end)).await?
+        {
+            let unfinished = self.passes.remove(&log).filter(|pass| from < pass.end);
+            let overtaken = unfinished.map_or(0, |pass| pass.overtaken + 1);
+            if overtaken < MAX_OVERTAKEN {
+                self.passes.insert(log, Pass { end, overtaken });
+            } else {
+                (self.on_event)(Event::Loss(
+                    gap.about("the load cannot keep up with the senders, so the table is not whole"),
+                ));
+            }
+        } else {
+            (self.on_event)(Event::Loss(gap));
+        }
+        Ok(None)
+    }
+
+    /// Returns the present end of the log with this gap, if that is known to keep the latest record of each key.
+    async fn end_of_map(&mut self, gap: &netchan::Error) -> Result<Option<Offset>, netchan::Error> {
+        let Some(name) = gap.channel().filter(|_| !self.selection.is_of_all) else { return Ok(None) };
+        let place =
+            parse_pattern(&self.selection.target)?.0.map_or(".".to_owned(), |remote| remote.to_string());
+        let target = format!("{place}/{name}");
+        if self.node.settings(&target).await?.settings.key_mode() != Some(netchan::Keys::Latest) {
+            return Ok(None);
+        }
+        let info = self.node.info(&target).await?;
+        Ok((gap.log() == Some(info.id)).then_some(info.next))
     }
 
     async fn see(&mut self, event: netchan::Event, source: &Source, seen: &mut Seen) -> Option<Ended> {
@@ -268,6 +334,11 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
         };
         matches!(unless_silent(None, infos).await, Some(Ok(infos)) if infos.iter().all(|info| info.sealed))
     }
+}
+
+/// Lets deletions pass too, which have no fields that could match. A filter that would become too large stays as it is.
+fn with_deletions(filter: Filter) -> Filter {
+    Filter::parse(&format!("({}) or header.netchan-deleted exists", filter.text())).unwrap_or(filter)
 }
 
 /// The position from which a log has lost its records, if the error is a roll-back.

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use netchan::{ChannelPositions, Position, Received};
+use netchan::{ChannelPositions, LogId, Offset, Position, Received};
 use netchan_formats::FieldPath;
 use rusqlite::{Connection, OpenFlags, Transaction, TransactionBehavior};
 
 use super::columns::Columns;
+use super::deletions::Deletions;
 use super::held::Held;
 use super::loaded::{Loaded, Outcome};
 use super::positions::{Saved, Source};
@@ -122,6 +123,17 @@ impl Table {
         Ok(transaction.commit()?)
     }
 
+    /// Notes a gap in a map, after which the channel has had this `end`.
+    ///
+    /// # Errors
+    /// The database cannot be written, or is locked.
+    pub(crate) fn begin_pass(&self, log: LogId, end: Offset) -> Result<()> {
+        let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
+        let (transaction, ..) = self.prepare(&mut connection)?;
+        Deletions::new(&transaction, &self.versions())?.begin_pass(log, end)?;
+        Ok(transaction.commit()?)
+    }
+
     /// Returns whether the database still has the tables, and these positions.
     ///
     /// # Errors
@@ -169,6 +181,7 @@ impl Table {
                 columns,
                 versions: Versions::new(&transaction, &self.versions(), &self.key, self.by),
                 rejects: Rejects::new(&transaction, &self.rejects(), self.by),
+                deletions: Deletions::new(&transaction, &self.versions())?,
             };
             let (mut loaded, mut held) = (Loaded::default(), held.cloned());
             for received in records {
@@ -189,6 +202,7 @@ impl Table {
             }
             let held = held.unwrap_or_default();
             if held.is_empty() {
+                rows.remove_overdue(after, &mut loaded)?;
                 self.source.write(&transaction, &self.name, saved, after)?;
             }
             let moved = self.source.read(&transaction, &self.name)?;
@@ -239,6 +253,7 @@ impl Table {
         }
         self.schema.replace(Schema::read(&transaction, &self.name)?);
         Versions::upgrade(&transaction, &self.versions())?;
+        Deletions::add_columns(&transaction, &self.versions())?;
         Rejects::upgrade(&transaction, &self.rejects())?;
         let columns = Columns::read(&transaction, &self.name, &self.key, self.has_decimal_comma)?;
         let saved = self.source.read(&transaction, &self.name)?;

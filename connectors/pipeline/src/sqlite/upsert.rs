@@ -176,7 +176,7 @@ impl Upsert<'_> {
 }
 
 /// Returns whether a constraint or an expression has failed.
-fn is_refusal(error: &rusqlite::Error) -> bool {
+pub(super) fn is_refusal(error: &rusqlite::Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code.get() & 0xff);
     matches!(
         code,

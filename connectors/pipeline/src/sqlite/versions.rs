@@ -22,6 +22,8 @@ const REPLAY_TIME: i64 = 60_000_000_000;
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) body: String,
+    /// The key of its record. It is not read back.
+    key: Option<Vec<u8>>,
     /// The file, if the sender has named it.
     file: Option<String>,
     /// That was sent in place of an earlier version, so that the record may be an old one. It is not stored.
@@ -44,12 +46,14 @@ impl Version {
     ) -> Version {
         Version {
             body: row.source().to_owned(),
+            key: record.key().map(|key| key.to_vec()),
             file: file_of(record),
             may_repeat: may_repeat(record),
             channel: channel.to_string(),
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
-            time: record.timestamp.0,
+            // A record that the cleaning has moved must not undo a later correction.
+            time: record.first_timestamp().0,
             event_time: own_time(record).map(|time| time.0),
         }
     }
@@ -99,6 +103,7 @@ impl<'a> Versions<'a> {
             let (body, file, log, offset, time, event_time) = row.try_into()?;
             Ok(Version {
                 body,
+                key: None,
                 file,
                 may_repeat: false,
                 channel: String::new(),
@@ -182,6 +187,7 @@ impl<'a> Versions<'a> {
     ) -> Result<()> {
         let (Versions { connection, table, .. }, (version, row)) = (self, new);
         let Version { body, file, may_repeat, log, offset, time, event_time, .. } = version;
+        let other_key = version.key.as_deref().filter(|key| *key != id.as_bytes());
         // Without one, an older version could replace it.
         let event_time = event_time.or(current.and_then(|(current, _)| current.event_time));
         let is_known = !change.replaces() && self.has(id, new)?;
@@ -195,14 +201,17 @@ impl<'a> Versions<'a> {
             // The values still hold, which a file that is only sent again does not say.
             let last = if version.was_sent_before(current) { current } else { version };
             let update = format!(
-                "UPDATE {table} SET (log, \"offset\", time, event_time) = (?2, ?3, ?4, coalesce(max(event_time, ?5), event_time, ?5)) WHERE id = ?1 AND is_current = 1"
+                "UPDATE {table} SET (log, \"offset\", time, event_time) = (?2, ?3, ?4, coalesce(max(event_time, ?5), event_time, ?5)),
+                key = iif(?2 = ?6, ?7, key) WHERE id = ?1 AND is_current = 1"
             );
             connection.prepare_cached(&update)?.execute(params![
                 id,
                 last.log,
                 last.offset,
                 last.time,
-                event_time
+                event_time,
+                log,
+                other_key
             ])?;
         }
         if *change == Change::Superseded {
@@ -223,10 +232,20 @@ impl<'a> Versions<'a> {
         }
         if !is_known {
             let insert = format!(
-                "INSERT INTO {table} (id, body, is_current, file, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
+                "INSERT INTO {table} (id, body, is_current, file, log, \"offset\", time, event_time, checksum, key) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
             );
-            let values =
-                params![id, body, change.replaces(), file, log, offset, time, event_time, row.checksum()];
+            let values = params![
+                id,
+                body,
+                change.replaces(),
+                file,
+                log,
+                offset,
+                time,
+                event_time,
+                row.checksum(),
+                other_key
+            ];
             connection.prepare_cached(&insert)?.execute(values)?;
         }
         Ok(())
