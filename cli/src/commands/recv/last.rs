@@ -1,11 +1,12 @@
 //! Runs the queries of `--last` and `--current`, where a node cannot count back by itself, and says what they pass over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position, Record, Start,
+    BorrowedRecord, ChannelName, ChannelPositions, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position,
+    Record, Start,
 };
 use netchan_pipeline::Error;
 use netchan_pipeline::query::{Current, Query, Value};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 use super::current;
 use super::source::selection;
+use super::wanted_keys::WantedKeys;
 use crate::args;
 use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::terminal::status::Status;
@@ -116,7 +118,8 @@ pub(super) async fn find_current(
         mention_keyless(&found, &args.target, status);
     }
     let Current { values: newest, ends, .. } = found;
-    let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
+    let mut first = ends.clone();
+    let mut wanted = WantedKeys::new((!args.no_follow).then(|| ends.clone()));
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();
     for ((channel, log, key), Value { position, record, passed, .. }) in newest {
@@ -145,9 +148,9 @@ pub(super) async fn find_current(
         if first.get_in(&channel, log).is_none_or(|first| position.offset < first.offset) {
             first.set(channel.clone(), position);
         }
-        offsets.entry(log).or_default().insert(position.offset);
+        wanted.add(position, key);
     }
-    Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends), values })))
+    Ok(Some((first, Bound::Only { wanted, values })))
 }
 
 /// Warns if no record has a key, or if one without is left out that may be newer than a key's. A pattern may also match channels of one
@@ -182,12 +185,8 @@ pub(super) enum Bound {
     Ends(ChannelPositions),
     /// The node has counted back by so many records in each channel: they end that far after the first.
     Count(u64, BTreeMap<LogId, Offset>),
-    /// Only these records are wanted, and all from the positions `until` on. Without `--each-key`, `values` has the first of them, by channel.
-    Only {
-        offsets: BTreeMap<LogId, BTreeSet<Offset>>,
-        until: Option<ChannelPositions>,
-        values: Vec<(String, Record)>,
-    },
+    /// Only these records are wanted. Without `--each-key`, `values` has the first of them, by channel.
+    Only { wanted: WantedKeys, values: Vec<(String, Record)> },
 }
 
 impl Bound {
@@ -199,15 +198,24 @@ impl Bound {
         }
     }
 
-    pub(super) fn excludes(&mut self, channel: &ChannelName, Position { log, offset, .. }: Position) -> bool {
+    /// The records of `--current`, if it has searched for them.
+    pub(super) fn wanted_keys(&mut self) -> Option<&mut WantedKeys> {
+        match self {
+            Bound::Only { wanted, .. } => Some(wanted),
+            _ => None,
+        }
+    }
+
+    pub(super) fn excludes(
+        &mut self,
+        channel: &ChannelName,
+        at: Position,
+        record: &BorrowedRecord<'_>,
+    ) -> bool {
+        let Position { log, offset, .. } = at;
         match self {
             Bound::Ends(ends) => ends.get_in(channel, log).is_none_or(|end| offset >= end.offset),
-            Bound::Only { offsets, until, .. } => {
-                until
-                    .as_ref()
-                    .is_none_or(|until| until.get_in(channel, log).is_some_and(|end| offset < end.offset))
-                    && offsets.get(&log).is_none_or(|offsets| !offsets.contains(&offset))
-            }
+            Bound::Only { wanted, .. } => !wanted.takes(channel, at, record),
             Bound::Count(count, ends) => {
                 offset >= *ends.entry(log).or_insert(Offset(offset.0.saturating_add(*count)))
             }

@@ -3,13 +3,23 @@
 use netchan::{BorrowedRecord, Filter, Timestamp};
 use netchan_formats::Loss;
 use netchan_formats::headers::AFTER_LOSS;
+use netchan_proto::filter::View;
+use netchan_proto::filter::terms::Field;
 
 use crate::args;
 use crate::terminal::formats;
 use crate::terminal::status::Status;
 
+/// Returns true if the filter tests the age of each key's value. A node would take the time of a move for it, so the command applies it.
+fn tests_age_of_keys(args: &args::Recv) -> bool {
+    args.each_key && args.filter.iter().flat_map(Filter::terms).any(|term| term.field == Field::Time)
+}
+
 /// The same command with a filter that lets these records pass too, unless that would be too large.
 pub(super) fn with_marked(args: &args::Recv) -> args::Recv {
+    if tests_age_of_keys(args) {
+        return args::Recv { filter: None, ..args.clone() };
+    }
     let wider = |own: &Filter| Filter::parse(&format!("({}) or header.{AFTER_LOSS} exists", own.text())).ok();
     args::Recv {
         filter: args.filter.as_ref().and_then(wider).or_else(|| args.filter.clone()),
@@ -23,6 +33,7 @@ pub(super) struct Wanted {
     from: Option<Timestamp>,
     until: Option<Timestamp>,
     is_by_event_time: bool,
+    tests_age: bool,
 }
 
 impl Wanted {
@@ -33,10 +44,11 @@ impl Wanted {
             from,
             until: args.events_until,
             is_by_event_time: args.without_event_time.is_some(),
+            tests_age: tests_age_of_keys(args),
         }
     }
 
-    /// Warns of a loss before a record of `channel`, if it concerns the command. Returns false if the record has come only for that.
+    /// Warns of a loss before a record of `channel`, if it concerns the command. Returns false if the node has sent a record that the filter does not select.
     #[inline]
     pub(super) fn see(
         &self,
@@ -44,14 +56,19 @@ impl Wanted {
         channel: impl FnOnce() -> String,
         status: Status,
     ) -> bool {
-        if record.headers().get(AFTER_LOSS).is_none() {
+        if record.headers().get(AFTER_LOSS).is_none() && !self.tests_age {
             return true;
         }
         let record = &record.to_record();
-        let Some(loss) = Loss::before(record) else { return true };
-        if loss.may_be_in(self.from, self.until, self.is_by_event_time) {
-            formats::print_loss(&loss, &channel(), status);
+        match Loss::before(record) {
+            Some(loss) if loss.may_be_in(self.from, self.until, self.is_by_event_time) => {
+                formats::print_loss(&loss, &channel(), status);
+            }
+            None if !self.tests_age => return true,
+            _ => {}
         }
-        self.filter.as_ref().is_none_or(|filter| filter.matches(&record.into()) != Ok(false))
+        let timestamp = if self.tests_age { record.first_timestamp() } else { record.timestamp };
+        let view = View { timestamp, ..record.into() };
+        self.filter.as_ref().is_none_or(|filter| filter.matches(&view) != Ok(false))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`output`] where they go, and [`receiving`] runs the library's export. [`last`] finds where
-//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
+//! the last N records begin, [`wanted_keys`] picks the current ones out, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
 //! the latter with [`misspelt`] and [`current`]. [`losses`] finds those that a sender has missed.
 
 mod current;
@@ -15,6 +15,7 @@ mod notices;
 mod output;
 mod receiving;
 mod source;
+mod wanted_keys;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};

@@ -55,6 +55,8 @@ const FIRST_REACH: u64 = 1 << 10;
 const GROWTH: u64 = 8;
 /// Keys whose records are returned. Each record keeps its batch in memory.
 const MAX_KEPT: usize = 256;
+/// Retention or cleaning may overtake so many attempts to read all keys. The node holds the cleaning for one that is not far too slow.
+const MAX_OVERTAKEN: u32 = 8;
 /// How long a lookup may be without a connection. The scan that follows reports why there is none.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -158,7 +160,7 @@ impl<'a> Query<'a> {
     /// out a record without a key that is older than all current values.
     ///
     /// # Errors
-    /// There are more than [`MAX_RECORDS`] keys, or a receiver fails.
+    /// There are more than [`MAX_RECORDS`] keys, old records are removed faster than it can read, or a receiver fails.
     pub async fn current_of_keys(&mut self, by: By) -> Result<Current> {
         if by == By::Time
             && !self.selection.is_of_many()
@@ -257,7 +259,9 @@ impl<'a> Query<'a> {
         is_per_key: bool,
     ) -> Result<Current> {
         let mut source = self.open(later.clone()).await?;
-        let (mut by_event, mut was_overtaken) = (BTreeMap::new(), false);
+        let mut by_event = BTreeMap::new();
+        let mut overtaken_by: Option<netchan::Error> = None;
+        let mut attempts = 1;
         loop {
             let record = match self.next_or_gap(&mut source).await? {
                 Some(Ok(record)) => record,
@@ -268,7 +272,7 @@ impl<'a> Query<'a> {
                     };
                     values.retain(|key, _| !is_of_gap(key));
                     by_event.retain(|key, _| !is_of_gap(key));
-                    was_overtaken = true;
+                    overtaken_by = Some(gap);
                     // A filter leaves out the values that the index has given, and these are now needed again.
                     if later.filter.take().is_some() {
                         source = self.open(later.clone().from(Start::Earliest)).await?;
@@ -276,11 +280,19 @@ impl<'a> Query<'a> {
                     continue;
                 }
                 Some(Err(_)) => continue,
-                None if std::mem::take(&mut was_overtaken) => {
-                    source = self.open_at(later.clone(), Some(source.positions())).await?;
-                    continue;
-                }
-                None => break,
+                None => match overtaken_by.take() {
+                    None => break,
+                    Some(gap) if attempts == MAX_OVERTAKEN => {
+                        return Err(gap
+                            .about("the search for the current values cannot keep up with the senders")
+                            .into());
+                    }
+                    Some(_) => {
+                        attempts += 1;
+                        source = self.open_at(later.clone(), Some(source.positions())).await?;
+                        continue;
+                    }
+                },
             };
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key = (

@@ -9,7 +9,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position};
+use netchan::{
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, GapReason, Node, Offset, Position,
+};
 use netchan_pipeline::Error::OutputClosed;
 use netchan_pipeline::Source;
 use netchan_pipeline::export::{Export, Exporter, Step};
@@ -18,6 +20,7 @@ use tokio::time::Instant;
 use self::records::Records;
 use super::last::Bound;
 use super::source::with_losses;
+use super::wanted_keys::WantedKeys;
 use crate::args;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
@@ -155,6 +158,9 @@ impl<'a> Receiving<'a> {
             match step {
                 // It is reported also if the command has failed: the position of another channel has passed its gap.
                 Step::Loss(error) => self.report_loss(error)?,
+                Step::End(Ok(())) if goes_on && self.wanted_keys().is_some_and(WantedKeys::take_read_on) => {
+                    self.export.reopen_source(node, with_losses(args)).await?;
+                }
                 Step::End(end) => {
                     (self.is_at_end, ended) = (goes_on && end.is_ok(), end);
                     break;
@@ -232,7 +238,17 @@ impl<'a> Receiving<'a> {
         }
     }
 
+    fn wanted_keys(&mut self) -> Option<&mut WantedKeys> {
+        self.records.bound.as_mut()?.wanted_keys()
+    }
+
     fn report_loss(&mut self, error: Error) -> Result<()> {
+        if let (ErrorKind::Gap { from, to, why: GapReason::Retention }, Some(log)) =
+            (error.kind(), error.log())
+            && self.wanted_keys().is_some_and(|wanted| wanted.bridges(log, from..to))
+        {
+            return Ok(());
+        }
         if let (ErrorKind::Deleted, Some(channel)) = (error.kind(), error.channel()) {
             events::print_deleted(channel, error.why().is_none(), self.status);
             return Ok(());

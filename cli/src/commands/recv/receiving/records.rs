@@ -52,7 +52,7 @@ impl Records {
     fn is_after_end(&mut self, source: &Source, record: &BorrowedRecord<'_>) -> bool {
         let Some(bound) = &mut self.bound else { return false };
         let place = source.channel().zip(source.position_at(record.offset));
-        place.is_some_and(|(channel, position)| bound.excludes(channel, position))
+        place.is_some_and(|(channel, position)| bound.excludes(channel, position, record))
     }
 
     fn add_to_batch(&mut self, source: &Source, record: &BorrowedRecord<'_>) -> Choice {
@@ -74,7 +74,8 @@ impl Chooser for Records {
     #[inline]
     fn choose(&mut self, source: &Source, record: &BorrowedRecord<'_>) -> Choice {
         self.has_new = true;
-        if !self.wanted.see(record, || source.label(), self.status) || self.is_after_end(source, record) {
+        let is_selected = self.wanted.see(record, || source.label(), self.status);
+        if self.is_after_end(source, record) || !is_selected {
             return Choice::Skip;
         }
         if self.has_command {
