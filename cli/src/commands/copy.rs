@@ -34,12 +34,6 @@ const OLD: Duration = Duration::from_secs(60);
 const SHUTDOWN: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
-    if args.keeping.limits.keys == Some(args::Keys::Latest) {
-        crate::terminal::status::fail(
-            "a copy cannot have --keys latest, since a gap would lose deletions: use --keys indexed",
-        );
-        return Ok(Exit::Usage);
-    }
     if args.from.starts_with('@') {
         bail!(
             "only one of FROM and TO can be a @PLACE, since both nodes get the same token: write {} as HOST:PORT/NAME",

@@ -44,7 +44,6 @@ fn a_channel_with_the_latest_records_is_described_without_its_stored_minimum() {
         ("set prices --keys none", 1, "is fixed"),
         ("truncate prices --before 1 --yes", 1, "--keys latest"),
         ("create other --keys latest --keep-age 1d", 1, "--keys latest"),
-        ("copy prices other --keys latest", 2, "--keys indexed"),
         ("serve --keys latest", 2, "cannot be a default"),
         ("info prices", 0, "the newest record of each key"),
         ("info prices --json", 0, r#""keys":"latest""#),

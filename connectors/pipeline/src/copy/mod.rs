@@ -27,7 +27,9 @@
 mod collector;
 
 use netchan::lane::{self, Arrival, Lane, Records, Stop};
-use netchan::{ErrorKind, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target};
+use netchan::{
+    ErrorKind, Keys, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+};
 
 pub use self::collector::Collector;
 use crate::error::{Error, Result};
@@ -138,7 +140,8 @@ impl<'a> Copier<'a> {
     /// Copies records until the source ends and all are durable.
     ///
     /// # Errors
-    /// The destination has other records, or one of the channels fails, also while the copy waits for new records.
+    /// The destination has other records, or one of the channels fails, also while the copy waits for new records. A copy into a channel
+    /// that keeps the [latest](Keys::Latest) records also fails at a gap or a roll-back.
     ///
     /// # Cancel safety
     /// The next copier continues after the records that have reached the destination.
@@ -160,6 +163,14 @@ impl<'a> Copier<'a> {
             let on_arrival = |arrival| (self.on_event)(event_of(arrival));
             match lane.copy(&mut self.receiver, self.first.take(), on_arrival).await? {
                 Stop::End => break,
+                // The lane has not stored the loss yet, so each later run meets it too.
+                Stop::Loss(error) if lane.position().is_some() && self.is_into_map().await? => {
+                    self.sender.flush().await?;
+                    let to = &self.options.to;
+                    return Err(Error::Unusable(format!(
+                        "{error}. So {to} would keep keys that are deleted: delete it, and copy again"
+                    )));
+                }
                 Stop::Loss(error) => self.report(error, lane.position().map(|at| at.offset)).await?,
                 Stop::Failed(error) => return Err(error.into()),
             }
@@ -167,6 +178,15 @@ impl<'a> Copier<'a> {
         self.sender.flush().await?;
         let end = self.receiver.position().map_or(Offset::ZERO, |position| position.offset);
         Ok(Copied { records: lane.copied(), end })
+    }
+
+    /// Returns true if the destination keeps the latest record of each key, as far as the token may know.
+    async fn is_into_map(&mut self) -> Result<bool> {
+        match self.destination.settings(self.options.to.to_string()).await {
+            Ok(described) => Ok(described.settings.key_mode() == Some(Keys::Latest)),
+            Err(error) if error.is_retryable() => Err(error.into()),
+            Err(_) => Ok(false),
+        }
     }
 
     /// Reports a gap or a roll-back of a source that is `copied` up to this offset.

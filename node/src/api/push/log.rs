@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::{Reply, Request};
-use netchan_proto::{ChannelName, Content, LogInfo, Offset, Position, Start};
+use netchan_proto::{ChannelName, Content, Keys, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use crate::api::lane::{Lane, Stop, has_records};
@@ -37,8 +37,8 @@ impl<Rt: Runtime> Push<Rt> {
         }
         // The sender declares the codec as it opens, which saves a round trip to the hub. A receiver could tell it too, but would
         // then stay unread for as long as the hub is away.
-        let content = match self.ask(&self.source, Request::Describe(log.name.clone())).await {
-            Ok(Some(Reply::Description(found))) if found.log == log.id => found.content,
+        let described = match self.ask(&self.source, Request::Describe(log.name.clone())).await {
+            Ok(Some(Reply::Description(found))) if found.log == log.id => found,
             Err(error) if !is_deleted(&error) => return Err(error),
             _ => {
                 lock(&self.progress).set_missing(log);
@@ -46,9 +46,11 @@ impl<Rt: Runtime> Push<Rt> {
             }
         };
         let cursor = self.open_cursor(log).await;
-        let sender = self.open_sender(log, content).await?;
-        let copying =
-            async { self.copy_records(log, self.resume(log, &sender, cursor, is_loss_told).await?).await };
+        let sender = self.open_sender(log, described.content).await?;
+        let is_map = described.settings.key_mode() == Some(Keys::Latest);
+        let copying = async {
+            self.copy_records(log, is_map, self.resume(log, &sender, cursor, is_loss_told).await?).await
+        };
         let (mut copying, mut reporting) = (pin!(copying), pin!(self.report_outages(&sender)));
         let copied = poll_fn(|cx| {
             let copied = copying.as_mut().poll(cx);
@@ -122,10 +124,11 @@ impl<Rt: Runtime> Push<Rt> {
         self.options.patience.into_iter().fold(builder, ReceiverBuilder::give_up_after).opened().await
     }
 
-    async fn copy_records(&self, log: &LogInfo, mut lane: Lane) -> Result<(), Error> {
-        // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap.
-        let mut receiver =
-            self.open_receiver(log, lane.position().map_or(Start::ZERO, Start::Resume)).await?;
+    async fn copy_records(&self, log: &LogInfo, is_map: bool, mut lane: Lane) -> Result<(), Error> {
+        // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap. The
+        // cleaning of a map has taken no value.
+        let first = if is_map { Start::Earliest } else { Start::ZERO };
+        let mut receiver = self.open_receiver(log, lane.position().map_or(first, Start::Resume)).await?;
         // A note without its record has the epoch of that record, not of the one before. A restored source refuses such a position,
         // but can tell where it was rolled back from the position after it.
         let mut after_note = lane.position().map(|at| Position { offset: at.offset.plus(1), ..at });
@@ -136,6 +139,12 @@ impl<Rt: Runtime> Push<Rt> {
             self.sent.fetch_add(lane.copied() - before, Ordering::Relaxed);
             match stop? {
                 Stop::End => break,
+                Stop::Loss(error) if is_map => {
+                    let text = format!(
+                        "{error}; its copy may keep keys that are deleted, until you delete that copy"
+                    );
+                    self.report(error.with_text(text));
+                }
                 Stop::Loss(error) => self.report(error),
                 Stop::Failed(error) if !is_deleted(&error) => return Err(error),
                 Stop::Failed(error) => {

@@ -4,8 +4,8 @@ use std::num::NonZeroU16;
 use std::ops::Range;
 
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
-use netchan_proto::{ErrorCode, Keys, Offset, Permissions, ProducerId, Rights, copy};
-use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog, StoreError};
+use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
+use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
 
 use crate::core::node::{NodeCore, agree};
 use crate::core::options::check_compression;
@@ -118,11 +118,6 @@ pub(super) fn store_note(
     note: Option<Note>,
 ) -> Result<(), Error> {
     let Some(store) = node.store() else { return Ok(()) };
-    // A copy stores this before its first record, so the copies of earlier releases are refused too.
-    if log.keys() == Keys::Latest && note.as_ref().is_some_and(copy::is_checkpoint) {
-        let why = "a channel with `--keys latest` cannot be the destination of a copy or a push, since a gap would lose deletions";
-        return Err(StoreError::Keys { why }.into());
-    }
     log.sync()?;
     put_note(store.state(), log, claim, sequences, note)
 }

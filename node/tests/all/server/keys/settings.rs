@@ -204,14 +204,12 @@ fn latest_has_neither_workers_nor_callers() {
     }
 }
 
-/// NC-KEY-055
+/// NC-KEY-060
 #[test]
-fn latest_refuses_the_note_of_a_copy() {
-    for row @ (keys, text, code) in [
-        (Keys::Latest, "copy1 0 7 1", DENIED),
-        (Keys::Latest, "line 7", None),
-        (Keys::Indexed, "copy1 0 7 1", None),
-    ] {
+fn latest_takes_the_note_of_a_copy() {
+    for row @ (keys, text) in
+        [(Keys::Latest, "copy1 0 7 1"), (Keys::Latest, "line 7"), (Keys::Indexed, "copy1 0 7 1")]
+    {
         for is_append in [false, true] {
             let (mut scene, note) = (Scene::with(keys), Note::new(text).unwrap());
             let id = scene.link.publish_open("a", 1);
@@ -220,11 +218,7 @@ fn latest_refuses_the_note_of_a_copy() {
                 false => scene.link.peer.publish_note(id, &PublishNote { next_sequence: 0, note }),
             }
             scene.link.peer.publish(id, published(0, &[record("ann", "x")]));
-            assert_eq!(
-                (scene.error(id), scene.log("a").queued().0),
-                (code, code.is_none().into()),
-                "{row:?}"
-            );
+            assert_eq!((scene.error(id), scene.log("a").queued().0), (None, 1), "{row:?}");
         }
     }
 }
