@@ -99,8 +99,8 @@ pub(crate) fn differing(
                     value.is_some() && value != plain.get(*setting)
                 }
                 Some(value) => actual.settings.get(*setting) != Some(value),
-                // It has not got the defaults of its node.
-                None if is_latest => actual.settings.get(*setting) != plain.get(*setting),
+                // It has not got all defaults of its node.
+                None if is_latest && actual.settings.get(*setting) == plain.get(*setting) => false,
                 None => !is_default(actual, *setting),
             }
     });

@@ -76,6 +76,14 @@ impl fmt::Display for Origin {
     }
 }
 
+fn is_unfit_for_latest(key: &str, value: &OsStr) -> bool {
+    match key {
+        "durability" => value != "sync",
+        "when_full" => value == "trim-oldest",
+        _ => (key == "ceiling" || key.starts_with("keep_") || key.starts_with("least_")) && value != "none",
+    }
+}
+
 fn key(arg: &Arg) -> Option<String> {
     arg.get_long().map(|long| long.replace('-', "_"))
 }
@@ -136,6 +144,7 @@ pub(crate) fn settle(
         created,
         place: None,
         used: Vec::new(),
+        warnings: Vec::new(),
     };
     let settled = layers.check_file().and_then(|()| {
         layers.place = target.as_deref().map(|target| config.place(target)).transpose()?.flatten();
@@ -169,7 +178,8 @@ pub(crate) fn settle(
         let options = options.get_arguments().filter(is_given).filter_map(Arg::get_long);
         keeping.given = options.map(|long| format!("--{long}")).collect();
     }
-    let warnings = args::ineffective::remove(&mut cli.command, &matches);
+    let mut warnings = args::ineffective::remove(&mut cli.command, &matches);
+    warnings.append(&mut layers.warnings);
     if let (Some(place), Some(target)) = (&layers.place, cli.command.target()) {
         *target = place.target();
     }
@@ -199,6 +209,7 @@ struct Layers<'a> {
     created: Option<ChannelName>,
     place: Option<Named<'a, 'a>>,
     used: Vec<Setting>,
+    warnings: Vec<String>,
 }
 
 impl Layers<'_> {
@@ -263,7 +274,7 @@ impl Layers<'_> {
     }
 
     fn values(
-        &self,
+        &mut self,
         command: &clap::Command,
         plain: &clap::Command,
         given: &ArgMatches,
@@ -283,16 +294,11 @@ impl Layers<'_> {
             .get_arguments()
             .filter(|arg| given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
             .collect();
-        // As with a node's own defaults, those of other channels are not to be refused as the settings of this one.
         let is_latest = matches!(given.try_get_one("keys"), Ok(Some(args::Keys::Latest)));
-        let unfit = is_latest.then(|| args::Keeping::augment_args(clap::Command::new("keeping")));
-        let is_unfit = |arg: &Arg| {
-            unfit.iter().flat_map(clap::Command::get_arguments).any(|unfit| unfit.get_id() == arg.get_id())
-        };
         let mut values: Vec<(String, Setting)> = Vec::new();
         for layer in [Layers::of_place, Layers::of_variables, Layers::of_file] {
             let mut same: Vec<(&Arg, String)> = Vec::new();
-            for arg in command.get_arguments().filter(|arg| !strong.contains(arg) && !is_unfit(arg)) {
+            for arg in command.get_arguments().filter(|arg| !strong.contains(arg)) {
                 let Some(key) = key(arg) else { continue };
                 let Some((value, origin)) = layer(self, &key, arg)? else { continue };
                 if !matches!(origin, Origin::Place(_)) && !is_setting(arg) {
@@ -312,6 +318,12 @@ impl Layers<'_> {
                     origin => anyhow!("{origin}: {why}"),
                 })?;
                 if off(arg, &value) {
+                    continue;
+                }
+                // As with a node's own defaults, those of other channels are not to be refused as the settings of this one.
+                if is_latest && is_unfit_for_latest(&key, &value) {
+                    self.warnings
+                        .push(format!("{origin}: {key} is ignored, since --keys latest rules it out"));
                     continue;
                 }
                 if let Some((_, other)) = same.iter().find(|(other, _)| contradicts(arg, other)) {

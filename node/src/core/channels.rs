@@ -2,13 +2,11 @@
 
 use netchan_proto::settings::Setting;
 use netchan_proto::wire::{Before, Description, SettingsChange, Truncate};
-use netchan_proto::{
-    ChannelName, Durability, Keys, LogOptions, Offset, Partitions, Retention, Settings, Start,
-};
+use netchan_proto::{ChannelName, Keys, LogOptions, Offset, Partitions, Settings, Start};
 use netchan_store::{ChannelSettings, Log};
 
 use crate::core::node::NodeCore;
-use crate::core::options::{MIN_IDLE, check_compression, check_keys, merge};
+use crate::core::options::{MIN_IDLE, check_compression, check_keys, fit_for_latest, merge};
 use crate::error::{Error, ErrorKind};
 
 impl NodeCore {
@@ -18,8 +16,17 @@ impl NodeCore {
         let mut options = merge(&settings, self.created_options());
         // The node's own limits and durability are meant for other channels. If the creator has chosen them, they are refused.
         if chosen.key_mode() == Some(Keys::Latest) {
-            let retention = Retention::default();
-            options = merge(chosen, &LogOptions { retention, durability: Durability::Sync, ..options });
+            let fitting = merge(chosen, &fit_for_latest(options));
+            let has_fitting = Settings::from(&fitting);
+            let all = Settings::from(&options);
+            let unfit = all.iter().filter(|(setting, value)| {
+                *setting != Setting::KEYS && has_fitting.get(*setting) != Some(*value)
+            });
+            let unfit: Vec<_> = unfit.map(|(setting, _)| setting.name()).collect();
+            if !unfit.is_empty() && self.store().is_some_and(|store| !store.contains(name)) {
+                tracing::warn!(channel = %name, settings = unfit.join(", "), "defaults are ignored, since `--keys latest` rules them out");
+            }
+            options = fitting;
         }
         (options, settings)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_proto::{Keys, LogOptions, Settings};
+use netchan_proto::{Durability, Keys, LogOptions, Retention, Settings, WhenFull};
 use netchan_store::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES};
 
 use crate::error::{Error, ErrorKind};
@@ -27,6 +27,17 @@ pub(crate) fn check_keys(settings: &Settings, options: &LogOptions) -> Result<()
     }
     let what = "a channel with `--keys latest` cannot have a minimum of records; nothing was changed";
     Err(Error::new(ErrorKind::Denied, what))
+}
+
+/// `options` without what a channel with [`Keys::Latest`] cannot have.
+pub(super) fn fit_for_latest(options: LogOptions) -> LogOptions {
+    let Retention { hold_cursors, when_full, .. } = options.retention;
+    let retention = Retention {
+        hold_cursors: hold_cursors.filter(|_| !options.retention.is_queue()),
+        when_full: if when_full == WhenFull::TrimOldest { WhenFull::default() } else { when_full },
+        ..Retention::default()
+    };
+    LogOptions { retention, durability: Durability::Sync, ..options }
 }
 
 /// `options` with the given settings applied, within the limits that a log has.

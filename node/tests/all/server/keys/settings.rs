@@ -91,7 +91,7 @@ fn latest_is_the_same_as_its_minimum_of_records() {
 #[test]
 fn the_limits_and_the_durability_of_the_node_are_not_for_latest() {
     let mut node = TestNode::new();
-    let retention = Retention { max_records: Some(5), ..Retention::default() };
+    let retention = Retention { max_records: Some(5), hold_cursors: Some(1 << 30), ..Retention::default() };
     let created = LogOptions { durability: Durability::Os, retention, ..LogOptions::default() };
     node.core =
         NodeCore::new(NodeConfig { store: Some(node.store.clone()), created, ..NodeConfig::default() })
@@ -106,6 +106,7 @@ fn the_limits_and_the_durability_of_the_node_are_not_for_latest() {
         for channel in [created, published] {
             let options = scene.describe(&channel).unwrap().settings.apply_to(&LogOptions::default());
             assert_eq!((options.durability, options.retention.max_records), expected, "{channel}");
+            assert_eq!(options.retention.hold_cursors, Some(1 << 30), "{channel}");
         }
     }
 }
