@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{Error, ErrorKind, Sent};
+use netchan::{AsRecord, Error, ErrorKind, Sent};
 use netchan_formats::csv::{Doubt, Table};
 use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
 use netchan_pipeline::follow::Lines;
@@ -77,6 +77,15 @@ pub(super) struct Sending {
     has_lost: bool,
 }
 
+/// Which of a source's records have had a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    NoneYet,
+    All,
+    /// One without a key has followed one with a key.
+    Some,
+}
+
 /// A sender, and where its input is.
 struct Source {
     sender: ChannelSender,
@@ -88,6 +97,7 @@ struct Source {
     /// A line of its current file was skipped.
     has_invalid: bool,
     above: AboveHeader,
+    keys: Keys,
     /// How long a record may wait for space.
     wait: Option<Duration>,
 }
@@ -145,6 +155,7 @@ impl Sending {
             path: None,
             has_invalid: false,
             above: AboveHeader::default(),
+            keys: Keys::NoneYet,
             wait: self.wait,
         };
         self.sources.add(at, source.sender.logs(), source);
@@ -484,6 +495,25 @@ impl Source {
             return Ok(Some(Err(error)));
         }
         fields.count(&record, &self.name, line);
+        match (self.keys, record.as_record().key) {
+            (Keys::NoneYet, Some(_)) => self.keys = Keys::All,
+            (Keys::All, None) => {
+                self.keys = Keys::Some;
+                return Ok(Some(Box::pin(send_alone(&self.sender, record, self.wait)).await));
+            }
+            _ => {}
+        }
         Ok(Some(full::send(&self.sender, record, self.wait).await))
     }
+}
+
+/// Sends a record in a batch of its own. A map refuses one without a key, and its node would refuse the whole batch with it.
+async fn send_alone(
+    sender: &ChannelSender,
+    record: impl AsRecord,
+    wait: Option<Duration>,
+) -> Result<Sent, Error> {
+    sender.flush().await?;
+    let sent = full::send(sender, record, wait).await?;
+    sender.flush().await.map(|()| sent)
 }
