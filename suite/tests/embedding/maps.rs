@@ -142,3 +142,20 @@ fn it_ends_with_a_whole_map_on_threads_too() -> Result<(), Error> {
     assert_eq!([reader.next()?, reader.next()?], [Some(MapChange::Complete), None]);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_typed_worker_finishes_deletions_without_a_failure() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    let sender = node.sender("jobs").typed::<u64>().open().await?;
+    for key in 0..20 {
+        sender.delete_key(key.to_string()).await?;
+    }
+    sender.append([7]).await?;
+    let worker = node.worker("jobs").follow(false).typed::<u64>().open().await?;
+    let job = worker.next().await?.unwrap();
+    assert_eq!(job.value, 7);
+    job.done().await?;
+    assert!(worker.next().await?.is_none());
+    assert_eq!(node.info("jobs.dead").await.unwrap_err().kind(), ErrorKind::NoChannel);
+    Ok(())
+}

@@ -308,8 +308,12 @@ impl Working {
         };
         let death =
             |reason: &str| ("failed", failure(reason, format!("the job is moved to {}.dead", name.base())));
+        let attempted = match job.is_deletion() {
+            true => Attempt::Done(None), // it has no value for the command
+            false => self.command.run(name, &job).await,
+        };
         // Each answer is sent before its warning, which may have to wait.
-        let (answered, is_done) = match self.command.run(name, &job).await {
+        let (answered, is_done) = match attempted {
             Attempt::Done(result) => {
                 let is_small = result.as_ref().is_none_or(|result| result.len() <= SMALL_RESULT);
                 let answered = match result {

@@ -15,12 +15,15 @@ const FULL = 64 << 10;
 export function recordRow(record, channel) {
   const { offset, time, position, key, key_base64, headers = [] } = record;
   const reason = channel.endsWith(".dead") && headers.find(({ name }) => name === "reason");
+  const hasKey = key !== undefined || key_base64 !== undefined;
+  const isDeletion = hasKey && headers.some(({ name }) => name === "netchan-deleted");
   const briefKey = text(key, key_base64, BRIEF);
   const content = h(
     "span",
     {},
     reason && h("span", { class: "reason bad" }, text(reason.value, reason.value_base64, BRIEF)),
     briefKey && h("span", { class: "key" }, briefKey),
+    isDeletion && h("span", { class: "reason" }, "deleted"),
     h("span", { class: "payload" }, text(record.payload, record.payload_base64, BRIEF)),
   );
   const when = h("time", {}, h("span", { class: "wide" }, `${time.slice(0, 10)} `), time.slice(11, 23));

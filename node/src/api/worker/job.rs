@@ -155,6 +155,11 @@ impl<Rt> Job<Rt> {
         }
     }
 
+    /// Finishes a job that has nothing to do.
+    pub(super) fn pass_over(&self) {
+        self.answer(JobMessage::Done(self.job.record.offset.0));
+    }
+
     /// True once: only the first answer is sent.
     fn is_first_answer(&self) -> bool {
         !self.is_answered.swap(true, Ordering::AcqRel)

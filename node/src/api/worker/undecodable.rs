@@ -97,6 +97,10 @@ impl Undecodable {
         form: &Form<T>,
         judge: Judge,
     ) -> Result<Option<T>, Error> {
+        if job.is_deletion() {
+            job.pass_over();
+            return Ok(None);
+        }
         let error = match form.decode(job, job.channel()) {
             Ok(value) => {
                 lock(&self.history).decoded();
