@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::limits::MAX_LOOKUP_KEY;
+use netchan_proto::limits::{MAX_DATA, MAX_LOOKUP_KEY};
 use netchan_proto::wire::{self, FoundRecord, LookupReply, Select};
-use netchan_proto::{ChannelName, Filter, Position, Record, Start};
+use netchan_proto::{ChannelName, Position, Record, Start};
 
 use crate::api::Receiver;
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::locate::{ByName, IfMissing};
+use crate::client::receiver::options::fixed_window;
 use crate::client::receiver::{ReceiverCore, ReceiverOptions, Wanted};
 use crate::core::node::content_error;
 use crate::driver::lookups::LookupDriver;
@@ -264,6 +265,7 @@ impl<Rt: Runtime> Inner<Rt> {
         }
         let (mut asked, mut records) = (wire::Lookup::new(self.name.clone(), select), Vec::new());
         let mut bytes = 0_usize;
+        let mut receiver = None;
         'pages: loop {
             let mut page = self.driver.ask(&asked).await?;
             self.check_content(&page)?;
@@ -274,12 +276,14 @@ impl<Rt: Runtime> Inner<Rt> {
             for found in &mut page.records {
                 if !found.is_whole {
                     // Its future is large, and would make that of each lookup so.
-                    let received = Box::pin(self.receive(&name, start_of(found, page.position))).await?;
+                    let received =
+                        Box::pin(self.receive(&mut receiver, &name, start_of(found, page.position))).await?;
                     // After a rollback, another record may have its offset.
                     match received.filter(|record| record.timestamp == found.record.timestamp) {
                         Some(record) => found.record = record,
                         None => {
                             asked.after = None;
+                            receiver = None;
                             continue 'pages;
                         }
                     }
@@ -309,12 +313,13 @@ impl<Rt: Runtime> Inner<Rt> {
         if fits { Ok(()) } else { Err(content_error(page.content.as_ref(), wanted).of(&self.name)) }
     }
 
-    /// Receives a record that is too large for a reply. `None` if it is gone, so that the lookup has to begin again.
-    async fn receive(&self, name: &ChannelName, at: Position) -> Result<Option<Record>, Error> {
+    /// Opens a receiver of the records that are too large for a reply, from this one on.
+    async fn open_receiver(&self, name: &ChannelName, at: Position) -> Result<Receiver<Rt>, Error> {
         let (runtime, route) = (&self.driver.runtime, &self.driver.route);
         let options = ReceiverOptions {
             start: Start::Resume(at),
-            filter: Some(Filter::parse(&format!("offset == {}", at.offset))?),
+            // The node sends no more than this beyond the record.
+            window: fixed_window(MAX_DATA as u64),
             follow: false,
             wait: false,
             give_up: self.driver.give_up(),
@@ -324,7 +329,25 @@ impl<Rt: Runtime> Inner<Rt> {
         // The route keeps to the handle's log, and a partition has another.
         let chosen = if *name == self.name { route.chosen.clone() } else { ChosenLog::default() };
         let core = ReceiverCore::keeping_to(chosen, events, &runtime.node(), options);
-        match Receiver::settled(Arc::clone(runtime), core, route.connector()?).await.recv().await {
+        Ok(Receiver::settled(Arc::clone(runtime), core, route.connector()?).await)
+    }
+
+    /// Receives a record that is too large for a reply. `None` if it is gone, so that the lookup has to begin again. `receiver` keeps the
+    /// connection for the next one.
+    async fn receive(
+        &self,
+        receiver: &mut Option<Box<Receiver<Rt>>>,
+        name: &ChannelName,
+        at: Position,
+    ) -> Result<Option<Record>, Error> {
+        let receiver = match receiver {
+            Some(receiver) => {
+                receiver.seek(Start::Resume(at));
+                receiver
+            }
+            None => receiver.insert(Box::new(self.open_receiver(name, at).await?)),
+        };
+        match receiver.recv().await {
             Ok(record) => Ok(record),
             Err(error) if matches!(error.kind(), ErrorKind::Gap { why: wire::GapReason::Damaged, .. }) => {
                 Err(Error::new(ErrorKind::Damaged, error.to_string()))
