@@ -101,7 +101,7 @@ proxy_up() {
 # web_worker GROUP: does the jobs of x over HTTP and through the proxy, until the file `stop` exists.
 web_worker() {
   local post=(curl -qsf --noproxy '*' -m 60)
-  local answer='{receipt} + if .key == "bad" or .payload == "" then {action: "reject"} else {action: "done", result: {payload: (.payload | gsub(" +$"; ""))}} end'
+  local answer='{receipt} + if .payload == "" then {action: "done"} elif .key == "bad" then {action: "reject"} else {action: "done", result: {payload: (.payload | gsub(" +$"; ""))}} end'
   until [ -e stop ]; do
     "${post[@]}" -X POST "$CUT_WEB/v1/jobs/x?group=$1&max=2&wait=1&lease=1&attempts=0" |
       jq "{answers: [.jobs[] | $answer]}" | "${post[@]}" --json @- "$CUT_WEB/v1/answers/x"

@@ -39,7 +39,7 @@ fn further_settings(world: &World) -> Vec<Setting> {
 }
 
 /// Runs a line that gives a channel a setting. Returns the setting unless the channel then has it beside those of its kind, or the two
-/// exclude each other and the refusal names one.
+/// exclude each other and a refusal or a warning says so.
 fn apply(world: &mut World, name: &str, setting: Setting, line: &str) -> Outcome<Option<String>> {
     let own = world.kind.settings();
     let names = own.iter().flat_map(|own| [own.option.trim_end_matches('s'), own.value]);
@@ -47,11 +47,19 @@ fn apply(world: &mut World, name: &str, setting: Setting, line: &str) -> Outcome
     let is_fixed = setting == settings::LATEST && name == "x";
     let may_be_refused = is_fixed || own.iter().any(|own| own.excludes(&setting) || setting.excludes(own));
     let is_right = match world.json(&format!("{line} >&2 && netchan info {name} --json")) {
-        Ok(info) => own.iter().chain([&setting]).all(|it| it.is_in(&info)),
+        Ok(info) if !own.iter().all(|it| it.is_in(&info)) => false,
+        Ok(info) => setting.is_in(&info) || may_be_refused && is_named_as_ignored(world, name),
         Err(End::Refused(why)) => may_be_refused && words.any(|word| why.contains(word)),
         Err(other) => return Err(other),
     };
     Ok((!is_right).then(|| setting.as_option()))
+}
+
+/// Returns true if the last command, or the node, has warned of a default that this channel has not got.
+fn is_named_as_ignored(world: &World, name: &str) -> bool {
+    let of_node = world.shell.read("node.log");
+    world.shell.read(".stderr").contains("is ignored")
+        || of_node.lines().any(|line| line.contains("are ignored") && line.contains(name))
 }
 
 /// Creates a channel of this kind with each further setting.

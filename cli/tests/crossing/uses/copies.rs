@@ -37,7 +37,8 @@ fn load(world: &mut World) -> Outcome {
         return Err(End::Senseless("a table is made of JSON records"));
     }
     let database = world.fresh("table") + ".db";
-    world.copy_in_two_runs(&format!("netchan load x {database} --key-field id"), |world| {
+    let line = format!("netchan load x {database} --key-field id");
+    let check = |world: &mut World| {
         let select = "SELECT json_object('key', id, 'payload', json(body) || '') FROM x ORDER BY id";
         let rows = records_in(&world.must(&format!(r#"sqlite3 {database} "{select}""#))?);
         // A record without a key has the ID `none`.
@@ -46,7 +47,10 @@ fn load(world: &mut World) -> Outcome {
             ..record.clone()
         };
         world.expect("the rows", rows, map_of(&world.model.records.iter().map(with_id).collect::<Vec<_>>()))
-    })
+    };
+    world.copy_in_two_runs(&line, check)?;
+    // Not even a gap in a map lets the table differ.
+    check(world)
 }
 
 fn bridge(world: &mut World) -> Outcome {

@@ -24,7 +24,7 @@ pub(super) const USES: &[Use] = &[
     of(&["rm", "http:answer"], "rm the results beside a worker", remove_results_beside_worker),
 ];
 
-/// It returns the job's value, and fails if that is empty or the key is [`BAD`].
+/// It returns the job's value, and fails if that is empty or its key is [`BAD`].
 pub(super) const HANDLER: &str = r#"sh -c 'test "$NETCHAN_KEY" != bad && tr -d " " | grep .'"#;
 
 /// The records that a group has put into the channel of results or dead jobs.
@@ -123,7 +123,10 @@ struct Answers {
 impl Answers {
     fn to(&self, job: &Value) -> String {
         let (record, receipt) = (Record::parse(job), &job["receipt"]);
-        if record.key == BAD || record.payload().is_empty() {
+        if record.value.is_none() {
+            return json!({"receipt": receipt, "action": "done"}).to_string();
+        }
+        if record.key == BAD {
             return format!(r#"{{"receipt":{receipt},"action":"reject","reason":"{}"}}"#, self.reason);
         }
         let result = json!({"payload": self.result.unwrap_or(record.payload())});
