@@ -55,8 +55,9 @@ impl Append {
     /// returned. Otherwise the append fails with [`ErrorKind::Conflict`], and the sender remains usable. It also fails so if the node cannot
     /// tell: the position is of another log, or later records were rolled back, removed or damaged.
     ///
-    /// Call it for each lookup that the decision rests on. Only the keys of the appended records are checked, at most 64 of them. The channel
-    /// needs an [index](netchan_proto::Settings::keys).
+    /// Call it for each lookup that the decision rests on. Only the keys of the appended records are checked, at most 64 of them. So a key
+    /// that only guards the decision, such as that of a leader, has to be written again in the same append. The channel needs an
+    /// [index](netchan_proto::Settings::keys).
     pub fn if_keys_unchanged(mut self, position: Position) -> Self {
         if let Some((sender, batch)) = &mut self.records
             && let Ok(Err(error)) = batch.as_mut().map(|batch| batch.if_keys_unchanged(position))
