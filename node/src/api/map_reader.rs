@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use netchan_proto::batch::known_headers::Effect;
 use netchan_proto::wire::GapReason;
 use netchan_proto::{ChannelName, Record, Start, Timestamp};
 
@@ -163,12 +164,13 @@ impl<Rt: Runtime> Reading<Rt> {
     /// Returns what the record changes.
     fn apply(&mut self, record: Record) -> Option<MapChange> {
         let key = record.key()?;
-        if record.is_deletion() {
-            return self.keys.remove_entry(key).map(|(key, _)| MapChange::Delete(key));
-        }
+        let first_time = match record.effect() {
+            Effect::Value => record.timestamp,
+            Effect::Move(first_time) => first_time,
+            Effect::Deletion => return self.keys.remove_entry(key).map(|(key, _)| MapChange::Delete(key)),
+        };
         // The record's own key would keep its whole batch in memory.
         let key = Bytes::copy_from_slice(key);
-        let first_time = record.first_timestamp();
         let before = self.keys.insert(key.clone(), Known { first_time, pass: self.pass });
         let is_news = before.is_none_or(|before| before.first_time != first_time);
         is_news.then_some(MapChange::Put(key, record))

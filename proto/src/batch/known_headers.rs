@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::borrowed::BorrowedRecord;
 use super::record::{Headers, NewRecord, Record};
 use crate::types::Timestamp;
 
@@ -111,6 +112,10 @@ impl<'a> Headers<'a> {
         self.get(DELETED).is_some()
     }
 
+    fn first_time(&self) -> Option<Timestamp> {
+        std::str::from_utf8(self.get(MOVED)?).ok().and_then(Timestamp::from_rfc3339)
+    }
+
     /// The time in the first [`DEADLINE`] header. `None` if there is none or it is not a valid time.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
@@ -143,7 +148,44 @@ impl<'a> Headers<'a> {
     }
 }
 
+/// What a record does to its key. Code that keeps values matches on this, so that it has to decide on deletions and moves too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Effect {
+    /// It is a new value, or has no key.
+    Value,
+    /// It repeats a value that was first stored at this time. That is news only to a reader that has missed the original.
+    Move(Timestamp),
+    /// It deletes the key, and has no value.
+    Deletion,
+}
+
+impl Effect {
+    fn of(has_key: bool, headers: Headers<'_>) -> Effect {
+        if has_key && headers.is_deletion() {
+            return Effect::Deletion;
+        }
+        headers.first_time().map_or(Effect::Value, Effect::Move)
+    }
+}
+
+impl BorrowedRecord<'_> {
+    /// What the record does to its key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn effect(&self) -> Effect {
+        Effect::of(self.key().is_some(), self.headers())
+    }
+}
+
 impl Record {
+    /// What the record does to its key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn effect(&self) -> Effect {
+        Effect::of(self.key().is_some(), self.headers())
+    }
+
     /// Returns true if the record [deletes its key](NewRecord::deletion).
     #[must_use]
     pub fn is_deletion(&self) -> bool {
@@ -154,8 +196,7 @@ impl Record {
     /// the [latest](crate::Keys::Latest) records has moved it.
     #[must_use]
     pub fn first_timestamp(&self) -> Timestamp {
-        let moved = self.headers().get(MOVED).and_then(|time| std::str::from_utf8(time).ok());
-        moved.and_then(Timestamp::from_rfc3339).unwrap_or(self.timestamp)
+        self.headers().first_time().unwrap_or(self.timestamp)
     }
 
     /// The time of the event that the record describes, if its sender set it ([`NewRecord::event_time`]).

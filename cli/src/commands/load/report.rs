@@ -12,6 +12,7 @@ use netchan_pipeline::By;
 use netchan_pipeline::sqlite::{
     Cause, Change, Doubt, Loaded, Loader, Options, Outcome, Resumed, file_of, may_repeat,
 };
+use netchan_proto::batch::known_headers::Effect;
 
 use super::backlog::Backlog;
 use crate::terminal::formats;
@@ -208,7 +209,7 @@ impl<'a> Report<'a> {
             match outcome {
                 // The cleaning has moved it, and nobody has sent it again.
                 Outcome::Taken(_, Change::Repeat | Change::Deleted | Change::Older(_))
-                    if record.first_timestamp() != record.timestamp => {}
+                    if matches!(record.effect(), Effect::Move(_)) => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
                 Outcome::Held(_) | Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
                 Outcome::Taken(id, Change::Deleted) => {

@@ -26,10 +26,10 @@ pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet
     });
     let advice = match limit {
         _ if bounds > 0 => None,
-        Some(limit) => (event_time < limit && limit <= record.timestamp)
+        Some(limit) => (event_time < limit && limit <= record.first_timestamp())
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None if is_quiet => None,
-        None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp).then_some(
+        None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.first_timestamp()).then_some(
             match args.position.is_some() || args.cursor.is_some() {
                 true => ": --current goes by the order of sending",
                 false => ": --current goes by the order of sending, unless --by event-time is given",

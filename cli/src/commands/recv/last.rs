@@ -119,7 +119,7 @@ pub(super) async fn find_current(
     }
     let Current { values: newest, ends, .. } = found;
     let mut first = ends.clone();
-    let mut wanted = WantedKeys::new((!args.no_follow).then(|| ends.clone()));
+    let mut wanted = WantedKeys::new((!args.no_follow).then(|| ends.clone()), args.each_key);
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();
     for ((channel, log, key), Value { position, record, passed, .. }) in newest {

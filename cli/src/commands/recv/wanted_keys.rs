@@ -3,20 +3,24 @@
 //! The cleaning of a map may remove them first. It has then moved each one, unless that was replaced or deleted. So the next record of such
 //! a key takes its place.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher;
 use std::ops::Range;
 
-use netchan::{BorrowedRecord, ChannelName, ChannelPositions, LogId, Offset, Position};
-use netchan_proto::batch::known_headers::MOVED;
+use netchan::{BorrowedRecord, ChannelName, ChannelPositions, LogId, Offset, Position, Timestamp};
+use netchan_proto::batch::known_headers::Effect;
 
 /// So many times in a row may the cleaning overtake the receiver before it has found any of the missing keys.
 const MAX_OVERTAKEN: u32 = 4;
+/// The keys of a log whose moves are left out. Those of further keys are written.
+const MAX_WRITTEN: usize = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct WantedKeys {
     logs: BTreeMap<LogId, OfLog>,
     /// All records from these positions on are wanted too.
     until: Option<ChannelPositions>,
+    is_per_key: bool,
     /// A gap has come, after which the missing keys may lie beyond the receiver's end.
     is_end_too_early: bool,
     overtaken: u32,
@@ -28,12 +32,30 @@ struct OfLog {
     offsets: BTreeMap<Offset, Option<Vec<u8>>>,
     /// The keys whose records were in a gap.
     missing: BTreeSet<Vec<u8>>,
-    has_had_gap: bool,
+    /// The first time of each value that was written, by the hash of its key.
+    written: HashMap<u64, Timestamp>,
+}
+
+impl OfLog {
+    /// Notes a record that is to be written. Returns false if it only moves a value that was written before.
+    fn is_news(&mut self, record: &BorrowedRecord<'_>) -> bool {
+        let key = self.written.hasher().hash_one(record.key());
+        let before = self.written.remove(&key);
+        let first_time = match record.effect() {
+            Effect::Value => record.timestamp,
+            Effect::Move(first_time) => first_time,
+            Effect::Deletion => return true,
+        };
+        if self.written.len() < MAX_WRITTEN {
+            self.written.insert(key, first_time);
+        }
+        first_time == record.timestamp || before != Some(first_time)
+    }
 }
 
 impl WantedKeys {
-    pub(super) fn new(until: Option<ChannelPositions>) -> WantedKeys {
-        WantedKeys { until, ..WantedKeys::default() }
+    pub(super) fn new(until: Option<ChannelPositions>, is_per_key: bool) -> WantedKeys {
+        WantedKeys { until, is_per_key, ..WantedKeys::default() }
     }
 
     pub(super) fn add(&mut self, at: Position, key: Option<Vec<u8>>) {
@@ -43,23 +65,21 @@ impl WantedKeys {
     /// Returns true if this record, which is `at` this position, is to be written.
     pub(super) fn takes(&mut self, channel: &ChannelName, at: Position, record: &BorrowedRecord<'_>) -> bool {
         let log = self.logs.entry(at.log).or_default();
-        if log.offsets.remove(&at.offset).is_some() {
-            return true;
-        }
+        let was_found = log.offsets.remove(&at.offset).is_some();
         let was_missing = record.key().is_some_and(|key| log.missing.remove(key));
         if was_missing {
             self.overtaken = 0;
         }
-        let Some(until) = &self.until else { return was_missing && !record.headers().is_deletion() };
+        let Some(until) = &self.until else {
+            return was_found || (was_missing && record.effect() != Effect::Deletion);
+        };
         let is_later = until.get_in(channel, at.log).is_none_or(|end| at.offset >= end.offset);
-        // Without a gap, a moved record has been written before.
-        is_later && (log.has_had_gap || record.headers().get(MOVED).is_none())
+        (was_found || is_later) && (!self.is_per_key || log.is_news(record))
     }
 
     /// Notes a gap. Returns true if that loses nothing, since the values of the wanted keys come again.
     pub(super) fn bridges(&mut self, log: LogId, gap: Range<Offset>) -> bool {
         let log = self.logs.entry(log).or_default();
-        log.has_had_gap = true;
         let lost: Vec<_> = log.offsets.range(gap).map(|(_, key)| key.clone()).collect();
         let has_only_keys = lost.iter().all(Option::is_some);
         log.missing.extend(lost.into_iter().flatten());

@@ -56,3 +56,18 @@ fn with_an_index_the_older_records_stay_on_their_node() {
     let sent = fs::metadata(dir.path("sent")).unwrap().len();
     assert!(sent < 10_000, "{sent} bytes");
 }
+
+#[test]
+fn a_follower_leaves_out_only_the_moves_of_values_that_it_has_printed() {
+    let dir = TestDir::new();
+    let _node = dir.serve("");
+    put(&dir, "x --keys latest", "a=1\n");
+    let time = super::json(&dir, "get x a")["time"].clone();
+    let follower = dir.spawn("recv x --current --each-key --count 3 -f %k=%s");
+    follower.wait_for_stdout("a=1\n".len());
+    // A copy of a map brings such records, also for keys that are new here.
+    let moved = |key| format!(r#"{{"key":"{key}","payload":"1","headers":{{"netchan-moved":{time}}}}}"#);
+    let lines = [moved("a"), moved("b"), moved("b"), r#"{"key":"a","payload":"2"}"#.to_owned()].join("\n");
+    dir.run_with_stdin("send x --json", lines.as_bytes()).success();
+    assert_eq!(follower.wait().success().lines(), ["a=1", "b=1", "a=2"]);
+}

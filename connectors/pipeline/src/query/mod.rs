@@ -29,6 +29,7 @@
 //! # Ok(())
 //! # }
 //! ```
+use netchan_proto::batch::known_headers::Effect;
 
 mod by_event;
 mod newest;
@@ -300,10 +301,14 @@ impl<'a> Query<'a> {
                     position.log,
                     record.key().filter(|_| is_per_key).map(|key| key.to_vec()),
                 );
-                if is_per_key && record.is_deletion() {
-                    values.remove(&key);
-                    by_event.remove(&key);
-                    continue;
+                match record.effect() {
+                    Effect::Deletion if is_per_key => {
+                        values.remove(&key);
+                        by_event.remove(&key);
+                        continue;
+                    }
+                    // A move takes the place of its original, which is about to go.
+                    Effect::Value | Effect::Move(_) | Effect::Deletion => {}
                 }
                 let is_kept = values.len() <= MAX_KEPT || !is_per_key;
                 let mut value = Value { position, record: is_kept.then(|| record.clone()), passed: None };

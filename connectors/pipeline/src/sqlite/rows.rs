@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use netchan::{ChannelPositions, LogId, Offset, Position, Received};
 use netchan_formats::headers::INVALID;
 use netchan_formats::{FieldPath, Loss};
+use netchan_proto::batch::known_headers::Effect;
 use rusqlite::Connection;
 
 use super::columns::Columns;
@@ -51,11 +52,36 @@ impl Rows<'_> {
         if let Some(loss) = Loss::before(&received.record) {
             self.rejects.add_loss(received, &loss)?;
         }
-        let payload = trimmed(&received.record.payload);
-        let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
-            _ if received.record.is_deletion() => {
+        let outcome = match received.record.effect() {
+            // A version has the first time of its record, so a move is a repeat.
+            Effect::Value | Effect::Move(_) => self.put(received, position, held, loaded)?,
+            Effect::Deletion => {
                 self.delete(received, position.map_or(LogId::NONE, |position| position.log), loaded)?
             }
+        };
+        if let Outcome::Rejected { id, why, .. } = &outcome
+            && !self.connection.is_autocommit()
+        {
+            self.rejects.add(received, id.as_deref(), &why.text)?;
+        }
+        if let Outcome::Taken(id, _) | Outcome::Held(id) | Outcome::Rejected { id: Some(id), .. } = &outcome
+            && !self.connection.is_autocommit()
+        {
+            self.deletions.keep(id)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Makes a row of a value, or finds why it is none.
+    fn put(
+        &self,
+        received: &Received,
+        position: Option<Position>,
+        held: Option<&Held>,
+        loaded: &mut Loaded,
+    ) -> Result<Outcome> {
+        let payload = trimmed(&received.record.payload);
+        Ok(match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             parsed if received.record.headers().get(INVALID).is_some() => {
                 let key = received.record.key().map(|key| String::from_utf8_lossy(key).into_owned());
                 let id = parsed.ok().map(|(id, _)| id).or(key).or_else(|| id_of_damaged(payload, self.key));
@@ -98,18 +124,7 @@ impl Rows<'_> {
                     loaded,
                 )?
             }
-        };
-        if let Outcome::Rejected { id, why, .. } = &outcome
-            && !self.connection.is_autocommit()
-        {
-            self.rejects.add(received, id.as_deref(), &why.text)?;
-        }
-        if let Outcome::Taken(id, _) | Outcome::Held(id) | Outcome::Rejected { id: Some(id), .. } = &outcome
-            && !self.connection.is_autocommit()
-        {
-            self.deletions.keep(id)?;
-        }
-        Ok(outcome)
+        })
     }
 
     /// Removes the rows of a key.
