@@ -67,8 +67,8 @@ pub enum ErrorKind {
     Exists,
     /// The two sides have no protocol version in common.
     Version,
-    /// The position belongs to another log of the same name: the channel was deleted and created again, or restored
-    /// from a copy.
+    /// The position belongs to another log: the channel was deleted and created again, or restored from a copy. That of a condition may
+    /// also be of another channel or partition.
     OtherLog,
     /// The offset is beyond the channel's end.
     BeyondEnd,

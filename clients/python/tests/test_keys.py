@@ -208,6 +208,14 @@ def test_a_lookup_continues_after_a_refusal(api, node, target):
         assert lookup.get("a").position.log != first.log
 
 
+def test_a_position_of_another_channel_is_no_conflict(node):
+    fill(target := node.target(), [], settings=INDEXED)
+    with netchan.Sender(target) as sender:
+        with pytest.raises(netchan.Refused, match="OTHER_LOG"):
+            put(sender, "a", "1", if_keys_unchanged=Position(b"another channel.", 0, 0))
+        put(sender, "a", "2")
+
+
 def test_a_lookup_does_not_answer_from_the_channel_of_another_node(node, tmp_path):
     with Node(tmp_path / "other") as other:
         for each in node, other:

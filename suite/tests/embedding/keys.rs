@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use netchan_tokio::{
-    Append, Error, ErrorKind, Keys, Lookup, NewRecord, Node, Partitions, Position, Settings, Start, Typed,
+    Append, Error, ErrorKind, Keys, LogId, Lookup, NewRecord, Node, Partitions, Position, Settings, Start,
+    Typed,
 };
 
 use crate::handle::{Handle, KINDS, key, refusal, with};
@@ -126,6 +127,20 @@ fn an_append_conflicts_only_if_one_of_its_own_keys_has_changed() {
         cell.kill_holder();
         both().await?;
         assert_eq!((reader.history("a").await?, reader.history(neighbour).await?), (vec![1, 3], vec![1, 3]));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_position_of_another_log_is_refused_and_is_no_conflict_to_try_again() {
+    row(async |cell| {
+        let (handle, reader) = indexed(cell).await?;
+        let (_, read) = reader.get("a").await?;
+        let foreign = Position { log: LogId([7; 16]), ..read };
+        let append = handle.put(&[("a", 1)]).if_keys_unchanged(read).if_keys_unchanged(foreign);
+        assert_eq!(refusal(append.await), ErrorKind::OtherLog);
+        handle.put(&[("a", 2)]).if_keys_unchanged(read).await?;
+        assert_eq!(reader.history("a").await?, [2]);
         Ok(())
     });
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use netchan_proto::batch::{AppendTooLarge, AtomicBatch};
 use netchan_proto::wire::Note;
-use netchan_proto::{AsRecord, NewRecord, Offset, Position, RecordRef};
+use netchan_proto::{AsRecord, LogId, NewRecord, Offset, Position, RecordRef};
 use netchan_store::{AppendError, KeyCheck, Log, LogError, Watermark};
 
 use super::jobs::Jobs;
@@ -53,7 +53,8 @@ impl Append {
 
     /// Appends only if no key of these records has a newer record than this position, which a [lookup](crate::api::Lookup) or a receiver has
     /// returned. Otherwise the append fails with [`ErrorKind::Conflict`], and the sender remains usable. It also fails so if the node cannot
-    /// tell: the position is of another log, or later records were rolled back, removed or damaged.
+    /// tell, because later records were rolled back, removed or damaged. The position of another channel or partition could never hold, and
+    /// gives [`ErrorKind::OtherLog`].
     ///
     /// Call it for each lookup that the decision rests on. Only the keys of the appended records are checked, at most 64 of them. So a key
     /// that only guards the decision, such as that of a leader, has to be written again in the same append. The channel needs an
@@ -120,7 +121,7 @@ impl Sender {
     /// may have to wait too.
     ///
     /// # Errors
-    /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
+    /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::OtherLog`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
     /// [`ErrorKind::Unsupported`] if the channel's node is older than appends or their condition; [`ErrorKind::NoIndex`];
     /// [`ErrorKind::Config`] for a note without a producer ID, or a condition without records or keys.
     /// Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored. Once the
@@ -144,6 +145,13 @@ impl Sender {
     pub fn delete_key(&self, key: impl AsRef<[u8]>) -> Append {
         let plain = Sender { refuses_bytes: false, ..self.clone() };
         plain.append([NewRecord::deletion(Bytes::copy_from_slice(key.as_ref()))])
+    }
+
+    fn is_other_log(&self, other: LogId) -> bool {
+        match self.destination() {
+            Destination::Local { log, .. } => log.id() != other,
+            Destination::Remote(publisher) => publisher.queue().log().is_some_and(|log| log != other),
+        }
     }
 
     fn too_large(&self, error: AppendTooLarge) -> Error {
@@ -184,6 +192,7 @@ impl Sender {
             return Err(no_producer(self.name()));
         }
         let count = batch.len() as u64;
+        let logs_read: Vec<LogId> = batch.keys_unchanged().iter().map(|position| position.log).collect();
         let first = loop {
             match self.destination() {
                 Destination::Local { log, jobs, .. } => {
@@ -200,6 +209,10 @@ impl Sender {
             }
         };
         let first = first.map_err(|error| match error.kind() {
+            ErrorKind::Conflict { .. } if logs_read.iter().any(|log| self.is_other_log(*log)) => {
+                let text = "the position of the condition is of another channel or partition, or of an earlier channel of this name; nothing was appended";
+                Error::new(ErrorKind::OtherLog, text).of(self.name())
+            }
             kind @ ErrorKind::Conflict { .. } if depends_on_keys && if_next.is_none() => {
                 let text = "a key of the append may have changed since it was read; nothing was appended";
                 Error::new(kind, text).of(self.name())

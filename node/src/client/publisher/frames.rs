@@ -86,6 +86,7 @@ impl PublisherStream {
     fn on_opened(&mut self, opened: PublishOpened, lost: Option<Range<u64>>, reconnect: &mut Reconnect) {
         let PublishOpened { log, durability, next_sequence, note, known, .. } = opened;
         let has_moved = std::mem::take(&mut self.is_moving);
+        self.queue.set_log(log);
         if !std::mem::replace(&mut self.was_opened, true) {
             self.queue.events.push(Event::Opened { log, durability });
             self.queue.set_first_end(known.map(|known| known.end));

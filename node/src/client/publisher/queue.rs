@@ -15,7 +15,7 @@ use std::task::{Poll, Waker};
 
 use netchan_proto::client::parts::{Outbox, Queued};
 use netchan_proto::wire::{AckLevel, Note, PublishAck};
-use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId, RecordRef};
+use netchan_proto::{ChannelName, LogId, LogInfo, Offset, ProducerId, RecordRef};
 
 use self::appends::Undecided;
 use self::budget::Loan;
@@ -105,6 +105,8 @@ struct State {
     /// From the first PUBLISH_OPENED.
     producer: Option<Producer>,
     first_end: Option<Offset>,
+    /// From the last PUBLISH_OPENED.
+    log: Option<LogId>,
     /// The node of the last connection supports atomic appends.
     serves_appends: bool,
     serves_key_conditions: bool,
@@ -204,6 +206,11 @@ impl SendQueue {
     /// Returns true if it belongs to a push, whose source keeps the records that fail here.
     pub(crate) fn is_of_push(&self) -> bool {
         lock(&self.state).is_of_push
+    }
+
+    /// The log that was opened last.
+    pub(crate) fn log(&self) -> Option<LogId> {
+        lock(&self.state).log
     }
 
     /// The end of the channel when publishing began, if the node has told it.
@@ -442,6 +449,10 @@ impl SendQueue {
 
     pub(super) fn is_empty(&self) -> bool {
         lock(&self.state).outbox.is_empty()
+    }
+
+    pub(super) fn set_log(&self, log: LogId) {
+        lock(&self.state).log = Some(log);
     }
 
     pub(super) fn set_first_end(&self, end: Option<Offset>) {

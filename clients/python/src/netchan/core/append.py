@@ -4,7 +4,7 @@ import struct
 from collections.abc import Collection, Iterable
 from typing import TypeAlias
 
-from ..errors import Conflict
+from ..errors import Code, Conflict, Refused
 from . import batch
 from .batch import Bytes, Headers
 from .fields import KEYS_UNCHANGED, NO_OFFSET, Position, encode_position
@@ -61,13 +61,18 @@ class Append:
         self.if_next = if_next
         self.offset = if_next  # of the first record, if it is known
         self.stored = False
-        self.conflict: Conflict | None = None
+        self.conflict: Conflict | Refused | None = None
 
     @property
     def has_condition(self) -> bool:
         return self.if_next is not None or bool(self.keys_unchanged)
 
-    def on_conflict(self, next: int) -> None:
+    def on_conflict(self, next: int, log: bytes | None) -> None:
+        logs_read = {each for (each,) in struct.iter_unpack("<16s12x", self.keys_unchanged)}
+        if logs_read - {log}:
+            text = "nothing was appended: the position is of another channel or partition"
+            self.conflict = Refused(Code.OTHER_LOG, text)
+            return
         is_about_keys = self.keys_unchanged and self.if_next in (None, next)
         self.conflict = _KeysChanged(next) if is_about_keys else Conflict(next)
 

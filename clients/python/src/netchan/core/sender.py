@@ -253,7 +253,7 @@ class SenderSession(Session):
         self._batch_bytes -= len(last.data)
         self._withdrawn += last.end - last.first
         self.queued = self._published = last.first  # NC-APP-031
-        append.on_conflict(offset)
+        append.on_conflict(offset, self._log)
         self._conditional = None
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:

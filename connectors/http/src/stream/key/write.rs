@@ -38,6 +38,11 @@ impl Key<'_> {
         condition: Condition,
     ) -> Result<Response, Failure> {
         let failed = |code, message| Err(Refusal::new(StatusCode::PRECONDITION_FAILED, code, message).into());
+        if matches!(condition, Condition::Unchanged(position) if position.log != self.state.log) {
+            let message =
+                "If-Match is of another channel or partition, or of an earlier channel of this name";
+            return Err(Failure::Doubtful(Refusal::new(StatusCode::PRECONDITION_FAILED, "changed", message)));
+        }
         for _ in 0..MAX_ATTEMPTS {
             let since = match condition {
                 Condition::None => None,
