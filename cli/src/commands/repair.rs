@@ -188,7 +188,10 @@ fn describe(step: &RepairStep) -> String {
         RepairStep::Begun { path } => format!("{path}: created for new records"),
         RepairStep::Sealed { path, at } => format!("{path}: sealed again at offset {at}"),
         RepairStep::Meta { path } => {
-            format!("{path}: created anew, with durability sync and no retention; netchan set changes that")
+            format!(
+                "{path}: created anew, with durability sync and no retention; netchan set changes that. \
+                 If it had --keys latest, it now keeps all records: netchan copy --keys latest makes a map of it again"
+            )
         }
         other => format!("{other:?}"),
     }

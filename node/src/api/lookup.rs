@@ -190,6 +190,9 @@ impl<Rt: Runtime> Lookup<Rt> {
     /// [`ErrorKind::NoChannel`]; [`ErrorKind::NoIndex`]; [`ErrorKind::TooLarge`] for a key of more than 1,024 bytes; [`ErrorKind::Damaged`] if
     /// damaged records may hide a newer one; [`ErrorKind::Unsupported`] if the channel's node is older than lookups. The handle stays usable.
     ///
+    /// Only [`ErrorKind::OtherLog`] lasts: another node has the address, with another channel of this name. That may be the wrong machine, or one
+    /// that was set up anew. Open a new handle to use it.
+    ///
     /// # Cancel safety
     /// Cancel safe.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Rt::Output<Result<Newest, Error>> {

@@ -15,6 +15,7 @@ use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::publisher::{MemoryBudget, Publisher, PublisherOptions, PublisherStream};
 use crate::client::receiver::Wanted;
+use crate::core::channels::warn_of_other_keys;
 use crate::core::node::agree;
 use crate::driver::route::{Destination, Route, SharedConnector, Wish};
 use crate::driver::{ConnectWith, Connector, NodeRuntime, Runtime};
@@ -131,7 +132,17 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
 
     /// The settings of the channel, instead of all that were set before. The number of partitions is ignored:
     /// see [`partitions`](Self::partitions).
+    ///
+    /// Call it before the methods for single settings. The log has a warning if it drops one of those, or if the channel exists without the
+    /// [keys](Settings::keys) that are asked for. [`Node::create`](crate::Node::create) fails if an existing channel has other settings.
     pub fn settings(self, settings: Settings) -> SenderBuilder<Rt> {
+        for (setting, _) in self.settings.iter().filter(|(setting, _)| settings.get(*setting).is_none()) {
+            tracing::warn!(
+                channel = &*self.text,
+                setting = setting.name(),
+                "settings() drops an earlier option; call it first"
+            );
+        }
         self.set(|_| settings)
     }
 
@@ -287,6 +298,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     }
                     false => node.existing_log(&name),
                 }?;
+                warn_of_other_keys(&log, &settings);
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {
                     Some((Err(error), trust)) if !trust || log.content().is_some() => Err(error),
                     _ => Ok(log),

@@ -71,7 +71,7 @@ impl ChosenLog {
         }
         let is_other = |before: ServedLog| before.node != opened.node && before.log != opened.log;
         if state.expected == Expected::Unknown && state.opened.is_some_and(is_other) {
-            let text = "another node has this address now, with another channel of the same name; start again to use that one";
+            let text = "another node has this address now, with another channel of the same name; start again, or open a new handle, to use that one";
             return Err(Error::new(ErrorKind::OtherLog, text).of(about));
         }
         state.opened = Some(opened);

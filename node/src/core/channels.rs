@@ -69,7 +69,7 @@ impl NodeCore {
     /// [`ErrorKind::NoChannel`]; [`ErrorKind::Denied`] for a setting that is fixed when the channel is created;
     /// [`ErrorKind::Unsupported`] for a compression that this build lacks; and errors of the disk.
     pub fn change(&self, change: &SettingsChange) -> Result<Description, Error> {
-        let log = self.existing_log(&change.name)?;
+        let log = self.log_to_change(&change.name)?;
         if let Some((setting, _)) = change.settings.iter().find(|(setting, _)| !setting.may_change()) {
             let what = format!("{} is fixed when a channel is created", setting.name());
             return Err(Error::new(ErrorKind::Denied, what).of(&change.name));
@@ -103,7 +103,7 @@ impl NodeCore {
     /// and errors of the disk.
     pub fn truncate(&self, truncate: &Truncate) -> Result<Description, Error> {
         let name = &truncate.name;
-        let log = self.existing_log(name)?;
+        let log = self.log_to_change(name)?;
         let before = match truncate.before {
             Before::Offset(offset) if offset > log.visible() => {
                 let what = format!(
@@ -121,6 +121,16 @@ impl NodeCore {
             log.truncate_before(before).map_err(|error| Error::from(error).of(name))?;
         }
         Ok(self.description(&log, settings(&log)?))
+    }
+
+    fn log_to_change(&self, name: &ChannelName) -> Result<Log, Error> {
+        self.existing_log(name).map_err(|error| match error.partitions() {
+            Some(count) => error.with_text(format!(
+                "{} has {count} partitions: name one at a time, such as {0}@0; nothing was changed",
+                name.base()
+            )),
+            None => error,
+        })
     }
 
     /// The settings of a channel. Blocks.
@@ -205,4 +215,11 @@ impl NodeCore {
 
 pub(crate) fn settings(log: &Log) -> Result<ChannelSettings, Error> {
     log.settings().map_err(|error| Error::from(error).of(log.name()))
+}
+
+/// Warns if a sender asks for an index or a cleaning that its existing channel does not have.
+pub(crate) fn warn_of_other_keys(log: &Log, asked: &Settings) {
+    if let Some(asked) = asked.key_mode().filter(|asked| asked.code() > log.keys().code()) {
+        tracing::warn!(channel = %log.name(), %asked, has = %log.keys(), "the channel exists, and keeps its own setting for keys");
+    }
 }

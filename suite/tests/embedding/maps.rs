@@ -159,3 +159,12 @@ async fn a_typed_worker_finishes_deletions_without_a_failure() -> Result<(), Err
     assert_eq!(node.info("jobs.dead").await.unwrap_err().kind(), ErrorKind::NoChannel);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_change_of_a_partitioned_channel_is_told_to_name_a_partition() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    node.sender("a").partitions(2).open().await?;
+    let refused = node.change("a", Settings::default().keys(Keys::Indexed)).await.unwrap_err();
+    assert!(refused.to_string().contains("one at a time, such as a@0"), "{refused}");
+    Ok(())
+}
