@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
-use netchan::{Error, NewRecord};
+use anyhow::{Result, bail};
+use netchan::{Error, Keys, NewRecord, Node, Target};
 use netchan_formats::headers::INVALID;
 use netchan_proto::limits::{MAX_KEY, MAX_PAYLOAD};
 
 use super::failures::with_advice;
-use super::full;
-use super::sender::ChannelSender;
+use super::sender::{Channel, ChannelSender};
+use super::{full, values};
 
 /// Characters of a reason. It may quote the line.
 const MAX_REASON: usize = 1000;
@@ -22,11 +22,41 @@ pub(super) struct Marked {
     sender: ChannelSender,
     wait: Option<Duration>,
     is_flushed: bool,
+    node: Node,
+    target: Target,
+    /// The channel is asked at the first invalid line.
+    keys: Option<Keys>,
 }
 
 impl Marked {
-    pub(super) fn new(sender: ChannelSender, wait: Option<Duration>) -> Marked {
-        Marked { sender, wait, is_flushed: true }
+    pub(super) async fn open(channel: Channel<'_>) -> Result<Marked> {
+        Ok(Marked {
+            sender: channel.open(None).await?,
+            wait: channel.args.wait,
+            is_flushed: true,
+            node: channel.node.clone(),
+            target: channel.target.clone(),
+            keys: None,
+        })
+    }
+
+    pub(super) fn sender(&self) -> &ChannelSender {
+        &self.sender
+    }
+
+    /// Returns true if the line may have its key. With an index, it would replace that key's value.
+    async fn may_have_key(&mut self) -> Result<bool> {
+        let keys = match self.keys {
+            Some(keys) => keys,
+            None => *self.keys.insert(values::keys_of(&self.node, &self.target).await),
+        };
+        if keys == Keys::Latest {
+            bail!(
+                "{}: with --keys latest, a marked line would replace a value: use --skip-invalid FILE",
+                self.target
+            );
+        }
+        Ok(keys == Keys::None)
     }
 
     /// Sends the record that `build` makes of a line, after those that `before` has sent. Of a line that is too long, it has the reason alone.
@@ -43,8 +73,10 @@ impl Marked {
         let why: String = why.chars().take(MAX_REASON).collect();
         let payload = if (1..=MAX_PAYLOAD).contains(&line.len()) { line } else { why.as_bytes() };
         let record = build(payload).header(INVALID, &why);
-        let record = key.into_iter().filter(|key| key.len() <= MAX_KEY).fold(record, NewRecord::key);
         before.flush().await.map_err(with_advice)?;
+        let may_have_key = self.may_have_key().await?;
+        let key = key.filter(|key| may_have_key && key.len() <= MAX_KEY);
+        let record = key.into_iter().fold(record, NewRecord::key);
         self.is_flushed = false;
         full::send(&self.sender, record, self.wait).await.map_err(with_advice)?;
         Ok(())

@@ -26,6 +26,7 @@ mod rate;
 mod sender;
 mod sending;
 mod sources;
+mod values;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -39,6 +40,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::connections::Connections;
 use self::input::{Input, Steps, record_builder};
+use self::marked::Marked;
 use self::options::split;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
@@ -128,15 +130,19 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         sender = channel.open(None) => sender?,
         exit = stop.wait(), if args.in_cluster => return Ok(exit),
     };
-    let marked = if args.mark_invalid { Some(channel.open(None).await?) } else { None };
+    let marked = if args.mark_invalid { Some(Marked::open(channel).await?) } else { None };
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
     });
     let lost = failures::connection_lost(is_holder, events, &target, limit, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
+    let reading = async {
+        values::refuse_text(&node, &args, &target).await?;
+        input.read(&sender, channel, &options, status).await
+    };
     let reading = tokio::select! {
-        reading = input.read(&sender, channel, &options, status) => reading,
+        reading = reading => reading,
         error = &mut lost => Err(with_outcome(error, "Nothing was sent")),
         exit = stop.wait() => {
             if args.follow {

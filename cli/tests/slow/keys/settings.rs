@@ -102,3 +102,29 @@ fn defaults_give_an_index_and_no_limits_to_a_channel_with_the_latest_records() {
         assert_fails(&away, "send x", 2, "cannot be a default");
     }
 }
+
+#[test]
+fn a_marked_line_never_becomes_the_value_of_its_key() {
+    let dir = TestDir::new();
+    for (keys, code) in [("indexed", 0), ("latest", 1)] {
+        let send = format!("send {keys} --keys {keys} --csv --key-field id --mark-invalid");
+        let said = dir.run_with_stdin(&send, b"id,n\nann,1\nann,2,3\n").code(code).stderr;
+        assert_eq!(said.contains("use --skip-invalid"), code == 1, "{said}");
+        assert!(super::printed(&dir, &format!("get {keys} ann")).starts_with('{'));
+    }
+}
+
+#[test]
+fn text_is_not_sent_into_a_channel_of_binary_values() {
+    let dir = TestDir::new();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let node = netchan::Node::builder().data_dir(dir.path("data")).start().await.unwrap();
+        node.sender("numbers").typed::<u64>().open().await.unwrap();
+        node.shutdown(crate::program::TIMEOUT).await.unwrap();
+    });
+    assert_fails(&dir, "send numbers", 1, "has values in postcard");
+    let _node = dir.serve("");
+    assert_fails(&dir, "send numbers", 1, "has values in postcard");
+    dir.run_with_stdin("send numbers --whole", &[7]).success();
+    assert_eq!(super::json(&dir, "info numbers")["next"], 1);
+}

@@ -108,14 +108,18 @@ impl Sending {
     /// # Errors
     /// The acknowledgements or the invalid lines have nowhere to go.
     pub(super) fn new(
-        (first, marked): (ChannelSender, Option<ChannelSender>),
+        (first, marked): (ChannelSender, Option<Marked>),
         logs: Option<Arc<Wording>>,
         builder: &RecordBuilder,
         (args, options): (&args::Send, &Options),
         progress: Progress,
         status: Status,
     ) -> Result<Sending> {
-        let others = marked.iter().chain(logs.is_some().then_some(&first)).flat_map(ChannelSender::logs);
+        let others = marked
+            .iter()
+            .map(Marked::sender)
+            .chain(logs.is_some().then_some(&first))
+            .flat_map(ChannelSender::logs);
         let mut sending = Sending {
             sources: Sources::new(others.collect()),
             first,
@@ -131,7 +135,7 @@ impl Sending {
             acks: args.acks.then(Acks::start).transpose()?,
             acks_error: None,
             invalid: InvalidLines::open(args, status)?,
-            marked: marked.map(|sender| Marked::new(sender, args.wait)),
+            marked,
             advice: None,
             fields: NamedFields::new(args, options.split.word(), status),
             rate: args.rate.map(RateLimit::new),
