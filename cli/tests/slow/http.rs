@@ -50,6 +50,22 @@ fn the_first_example_of_the_manual_works() {
 }
 
 #[test]
+fn the_transfer_of_the_manual_is_made_once_although_its_response_is_lost() {
+    if is_missing("curl") {
+        return;
+    }
+    let (dir, page) = (TestDir::new(), fs::read_to_string(repository().join("docs/http.md")).unwrap());
+    let example =
+        page.split("```sh\n").find(|it| it.contains("transfer()")).unwrap().split("```").next().unwrap();
+    let (_node, url) = start(&dir, "netchan serve --http 127.0.0.1:0 --listen none");
+    // Each POST is stored, and yet fails with curl's code for an empty reply.
+    let lossy = format!(r#"curl() {{ command {CURL} "$@" && case "$*" in *--json*) return 52;; esac; }}"#);
+    let script = example.replace("127.0.0.1:4437", url.split('/').nth(2).unwrap());
+    fs::write(dir.path("transfer.sh"), format!("{lossy}\n{script}")).unwrap();
+    assert_eq!(stdout(&dir, "bash transfer.sh"), "7");
+}
+
+#[test]
 fn wrong_options_are_explained() {
     let (dir, used) = (TestDir::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     for (options, code, text) in [
