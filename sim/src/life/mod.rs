@@ -37,6 +37,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use netchan_proto::Instant;
 
@@ -79,6 +80,8 @@ struct Life {
     running: Mutex<BTreeMap<Program, Process>>,
     /// The readers' own databases, which no fault harms.
     saved: Mutex<BTreeMap<Flow, Saved>>,
+    /// The map of the last watcher.
+    watched: Mutex<BTreeMap<Bytes, Bytes>>,
     index_files: Mutex<keys::Archive>,
     phase: Mutex<Phase>,
     /// Readers that only visit a pattern stay away until then.
@@ -114,7 +117,7 @@ pub fn outcome(seed: u64, prints: bool) -> Outcome {
 }
 
 fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
-    let (coverage, running, saved, index_files, no_visits_until, is_silent) = Default::default();
+    let (coverage, running, saved, watched, index_files, no_visits_until, is_silent) = Default::default();
     let hub_dir = tempfile::tempdir().expect("there is a directory for temporary files");
     let plan = Arc::new(plan);
     let (ledger, phase) = (Mutex::new(Ledger::new(Arc::clone(&plan))), Mutex::new(Phase::Faults));
@@ -125,6 +128,7 @@ fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
         coverage,
         running,
         saved,
+        watched,
         index_files,
         phase,
         no_visits_until,

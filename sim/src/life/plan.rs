@@ -181,6 +181,8 @@ pub(super) enum Role {
     Searcher(Machine),
     /// Moves amounts between accounts.
     Teller,
+    /// Reads the prices as a map.
+    Watcher,
 }
 
 impl Role {
@@ -209,6 +211,7 @@ impl Role {
             }
             Role::Operator(machine) | Role::Searcher(machine) => family.machine() == machine,
             Role::Teller => family == Family::Accounts,
+            Role::Watcher => family == Family::Prices,
             _ => {
                 self.flow().is_some_and(|flow| flow.source() == family || flow.destination() == Some(family))
             }

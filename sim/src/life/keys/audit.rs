@@ -1,4 +1,4 @@
-//! The last step of a life with keys: a new program compares the receiver's map with lookups, and then expects `prices` to shrink.
+//! The last step of a life with keys: a new program compares the readers' maps with lookups, and then expects `prices` to shrink.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,15 +63,18 @@ impl Run {
         Ok(())
     }
 
-    /// Describes a difference between the map and the lookups.
+    /// Describes a difference between a map and the lookups.
     async fn difference(&self, keys: KeyPlan) -> Result<Option<String>, Error> {
         let (lookup, mut values) = (self.lookup(Family::Prices.pattern()).await?, BTreeMap::new());
         for key in (0..keys.count).map(KeyPlan::key) {
             let newest = self.get(&lookup, &key).await?;
             values.extend(newest.record.map(|record| (Bytes::from(key), record.payload)));
         }
-        let map = lock(&self.life.saved).entry(Flow::Prices).or_default().map.clone();
-        let key = map.keys().chain(values.keys()).find(|key| map.get(*key) != values.get(*key));
-        Ok(key.map(|key| format!("the map and a lookup differ for the key {key:?}")))
+        let received = lock(&self.life.saved).entry(Flow::Prices).or_default().map.clone();
+        let watched = lock(&self.life.watched).clone();
+        Ok([("receiver", received), ("watcher", watched)].into_iter().find_map(|(reader, map)| {
+            let key = map.keys().chain(values.keys()).find(|key| map.get(*key) != values.get(*key))?;
+            Some(format!("the {reader}'s map and a lookup differ for the key {key:?}"))
+        }))
     }
 }

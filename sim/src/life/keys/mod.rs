@@ -3,7 +3,7 @@
 //! ```text
 //! searchers look keys up in all channels, whose indexes come and go
 //! tellers -> accounts                 they make transfers on the condition that both accounts are unchanged
-//! senders, one-off senders -> prices  it keeps the latest record of each key, and a receiver keeps a map of them
+//! senders, one-off senders -> prices  it keeps the latest record of each key, and a receiver and a watcher keep maps of them
 //! ```
 //!
 //! Each seed plays only one part of the system, such as the workers, the push or the tellers.
@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `plan` | the further choices of a seed, and the keys of records |
 //! | `index_files` | deletes, tears and replaces the files of indexes while no node runs |
-//! | `audit` | the last step: compares the map with lookups, and expects `prices` to shrink |
+//! | `audit` | the last step: compares the maps with lookups, and expects `prices` to shrink |
 //!
 //! The roles are in `roles/keys.rs`, and their oracles in `ledger/answers.rs`, `ledger/transfers.rs` and `ledger/cleaning.rs`.
 

@@ -105,6 +105,9 @@ impl Plan {
         });
         let (on_hub, apps) = Program::ALL[..4].split_at(2);
         self.roles.extend([on_hub, apps].map(|programs| (Role::Searcher(HUB), rng.pick(programs))));
+        if part.contains(&Prices) {
+            self.roles.push((Role::Watcher, rng.pick(&Program::ALL[..4])));
+        }
         if part.contains(&Logs) {
             self.roles.push((Role::Searcher(DEVICE), Program::Device));
         }

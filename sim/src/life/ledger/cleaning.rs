@@ -1,7 +1,10 @@
 //! The oracle for channels that keep the latest record of each key: only current values move, none is removed, and the size has a bound.
 
-use netchan_proto::Record;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use netchan_proto::batch::known_headers::MOVED;
+use netchan_proto::{Instant, Record};
 
 use super::logs::{HEAD, History, Place};
 use super::{Cause, Ledger};
@@ -56,6 +59,45 @@ impl Ledger {
             ));
         }
         self.report.count("moved records");
+    }
+
+    /// Judges a map that a reader which began at `since` calls complete. The channel must have been just that, at some time since.
+    pub(in crate::life) fn completed(
+        &mut self,
+        since: Instant,
+        map: &BTreeMap<Bytes, Bytes>,
+        was_whole: bool,
+    ) {
+        let is_map_at = |last: Option<usize>| {
+            let values = self.newest_of_each_key(last).filter(|place| !place.record.is_deletion());
+            let values = values.filter_map(|place| Some((place.record.key()?, &place.record.payload)));
+            values.collect::<BTreeMap<_, _>>().into_iter().eq(map)
+        };
+        let is_price = |index: &usize| self.logs[self.places[*index].log].family == Family::Prices;
+        // A state is out of date once its next record is acknowledged, unless that is lost again.
+        let is_outdated = |last: Option<usize>| {
+            (0..self.places.len()).filter(is_price).map(|index| &self.places[index]).any(|next| {
+                let is_acknowledged =
+                    self.sent[next.id].acknowledged.is_some_and(|at| next.written <= at && at < since);
+                let is_kept = next.lost.is_none() && self.logs[next.log].gone.is_none();
+                next.previous == last && is_acknowledged && is_kept
+            })
+        };
+        let mut states = (0..self.places.len()).rev().filter(is_price).map(Some).chain([None]);
+        if !states.any(|last| is_map_at(last) && !is_outdated(last)) {
+            self.violate(format!(
+                "a complete map has the keys {:?}, but the channel never had these values",
+                map.keys()
+            ));
+        }
+        self.report.count(if was_whole { "whole maps after a loss" } else { "whole maps" });
+    }
+
+    /// Judges that a reader which began at `since` returns a value that its map has. A lost record may have been sent again.
+    pub(in crate::life) fn put_again(&mut self, since: Instant, record: &Record) {
+        if !self.logs.iter().any(|log| log.family == Family::Prices && log.rolled_back >= Some(since)) {
+            self.violate(format!("a watcher gets the value at {} twice", record.offset));
+        }
     }
 
     /// Describes a current value before `first`.

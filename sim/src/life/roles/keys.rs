@@ -1,8 +1,8 @@
-//! The roles that need an index: searchers and tellers.
+//! The roles that need an index: searchers, tellers and the watcher.
 
 use std::collections::BTreeMap;
 
-use netchan_node::api::{Lookup, Newest};
+use netchan_node::api::{Lookup, MapChange, Newest};
 use netchan_node::{Error, ErrorKind, Sender};
 use netchan_proto::{ChannelName, Keys, NewRecord, Position, Settings, Start};
 
@@ -13,7 +13,7 @@ use crate::life::ledger::{Ack, Answer, BALANCE, Question, balance_of};
 use crate::life::plan::Role;
 use crate::life::program::Run;
 use crate::life::{SECOND, pause};
-use crate::runtime::{Machine, Sim, now, random};
+use crate::runtime::{Machine, Sim, lock, now, random};
 
 /// A searcher keeps so many handles. They outlast faults, and the deletion of their channels.
 const HANDLES: usize = 4;
@@ -104,6 +104,39 @@ impl Run {
             self.life.ledger().answered(self.program, name, &answer);
         }
         Ok(())
+    }
+
+    /// Keeps a map as the guide does. Now and then it is busy for so long that the cleaning overtakes it.
+    pub(super) async fn watch(&self) -> Outcome {
+        let builder = options! { self.life, self.node.receiver(self.target(Family::Prices.pattern()));
+            window(20_000) if chance(70);
+            give_up_after(GIVE_UP) if chance(15);
+            connect_with(hub) if self.dials_itself();
+        };
+        let (since, mut changes) = (now(), builder.open_map().await?);
+        let (mut map, mut was_whole) = (BTreeMap::new(), false);
+        loop {
+            lock(&self.life.watched).clone_from(&map);
+            match changes.next().await {
+                Ok(Some(MapChange::Put(key, record))) => {
+                    if map.get(&key) == Some(&record.payload) {
+                        self.life.ledger().put_again(since, &record);
+                    }
+                    map.insert(key, record.payload);
+                }
+                Ok(Some(MapChange::Delete(key))) => drop(map.remove(&key)),
+                Ok(Some(_)) => {
+                    self.life.ledger().completed(since, &map, was_whole);
+                    was_whole = true;
+                }
+                Ok(None) => return Ok(()),
+                Err(error) if error.kind().is_loss() => self.life.ledger().report.count("overtaken watchers"),
+                Err(error) => return Err(error),
+            }
+            if chance(1) {
+                pause(200 * SECOND).await;
+            }
+        }
     }
 
     pub(super) async fn tell(&self) -> Outcome {

@@ -6,7 +6,7 @@
 //! | `receivers` | the receiver of one channel, the projection, and guests |
 //! | `stages` | roles that pass records on: the stage, workers and the push |
 //! | `operator` | sets, repeats, truncates and deletes |
-//! | `keys` | searchers and tellers |
+//! | `keys` | searchers, tellers and the watcher |
 
 mod keys;
 mod operator;
@@ -47,6 +47,7 @@ impl Run {
             Role::Operator(machine) => self.operate(machine).await,
             Role::Searcher(machine) => self.search(machine).await,
             Role::Teller => self.tell().await,
+            Role::Watcher => self.watch().await,
             Role::Hold => {
                 while !self.node.hold().await? {
                     sleep(SECOND / 2).await;

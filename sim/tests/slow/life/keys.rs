@@ -8,7 +8,7 @@ use super::Campaign;
 
 /// These few have all crossings between them, and all roles.
 pub(super) static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--keys", [1, 23, 57, 71, 72, 73], outcome));
+    LazyLock::new(|| Campaign::of("--keys", [1, 15, 23, 57, 71, 72, 73, 92], outcome));
 
 #[test]
 fn answers_equal_scans_and_no_value_is_lost_or_comes_back() {
@@ -44,6 +44,8 @@ fn answers_equal_scans_and_no_value_is_lost_or_comes_back() {
         "sums of balances",
         "moved records",
         "maps that equal the lookups",
+        "whole maps",
+        "whole maps after a loss",
     ];
     let missing: Vec<_> = wanted.into_iter().filter(|what| !seen.contains(what)).collect();
     assert!(missing.is_empty(), "no seed of CI has these: {missing:?}");
