@@ -308,7 +308,7 @@ pub(crate) enum Keys {
     None,
     /// Keep an index, for `netchan get` and `send --if-keys-unchanged`
     Indexed,
-    /// Keep the index, and only the newest record of each key; for create and send
+    /// Keep the index, and only the newest record of each key; only for a new channel
     Latest,
 }
 

@@ -12,6 +12,7 @@ pub mod sqlite;
 
 mod by;
 mod error;
+mod maps;
 mod selection;
 mod source;
 

@@ -118,6 +118,10 @@ impl Selection {
         builder.open().await
     }
 
+    pub(crate) fn connects_itself(&self) -> bool {
+        self.connect.is_some()
+    }
+
     pub(crate) async fn open_lookup(&self, node: &Node, give_up_after: Duration) -> Result<Lookup, Error> {
         let mut builder = node.lookup(&self.target).give_up_after(give_up_after);
         if let Some(connect) = self.connect.clone() {

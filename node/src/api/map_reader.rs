@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use netchan_proto::batch::known_headers::Effect;
 use netchan_proto::wire::GapReason;
-use netchan_proto::{ChannelName, Record, Start, Timestamp};
+use netchan_proto::{BorrowedRecord, ChannelName, Record, Start};
 
 use crate::api::Receiver;
 use crate::api::time_limit::RunInTime;
@@ -78,7 +77,7 @@ struct Reading<Rt: Runtime> {
 /// A key that the program has a value for.
 struct Known {
     /// Tells the value from all others, and does not change with a move.
-    first_time: Timestamp,
+    value: u64,
     /// The last pass that has met the key.
     pass: u64,
 }
@@ -164,15 +163,13 @@ impl<Rt: Runtime> Reading<Rt> {
     /// Returns what the record changes.
     fn apply(&mut self, record: Record) -> Option<MapChange> {
         let key = record.key()?;
-        let first_time = match record.effect() {
-            Effect::Value => record.timestamp,
-            Effect::Move(first_time) => first_time,
-            Effect::Deletion => return self.keys.remove_entry(key).map(|(key, _)| MapChange::Delete(key)),
+        let Some(value) = BorrowedRecord::from(&record).value_id() else {
+            return self.keys.remove_entry(key).map(|(key, _)| MapChange::Delete(key));
         };
         // The record's own key would keep its whole batch in memory.
         let key = Bytes::copy_from_slice(key);
-        let before = self.keys.insert(key.clone(), Known { first_time, pass: self.pass });
-        let is_news = before.is_none_or(|before| before.first_time != first_time);
+        let before = self.keys.insert(key.clone(), Known { value, pass: self.pass });
+        let is_news = before.is_none_or(|before| before.value != value);
         is_news.then_some(MapChange::Put(key, record))
     }
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use twox_hash::XxHash64;
 
 use super::borrowed::BorrowedRecord;
 use super::record::{Headers, NewRecord, Record};
@@ -175,6 +176,22 @@ impl BorrowedRecord<'_> {
     #[must_use]
     pub fn effect(&self) -> Effect {
         Effect::of(self.key().is_some(), self.headers())
+    }
+
+    /// Tells a value from all others of its key, and stays the same in a move. It is `None` for a deletion.
+    ///
+    /// The first time alone would not do: a program that changes a value may send its headers back as it has read them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn value_id(&self) -> Option<u64> {
+        let first_time = match self.effect() {
+            Effect::Value => self.timestamp,
+            Effect::Move(first_time) => first_time,
+            Effect::Deletion => return None,
+        };
+        let headers = self.headers().filter(|(name, _)| *name != MOVED);
+        let parts = headers.flat_map(|(name, value)| [name.as_bytes(), value]).chain([self.payload]);
+        Some(parts.fold(first_time.0.cast_unsigned(), XxHash64::oneshot))
     }
 }
 

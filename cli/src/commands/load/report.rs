@@ -151,9 +151,15 @@ impl<'a> Report<'a> {
     pub(super) fn loaded(
         &mut self,
         records: &[Received],
-        Loaded { outcomes, left_out, unfilled, files, doubts, removed, .. }: Loaded,
+        Loaded { outcomes, left_out, unfilled, files, doubts, removed, not_removed, .. }: Loaded,
     ) {
         self.removed += removed.len() as u64;
+        for id in not_removed {
+            self.status.warn_often(
+                "kept row",
+                format_args!("the key of the row {id:?} is deleted, but the table refuses to delete it"),
+            );
+        }
         if records.is_empty() {
             return;
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasher;
 use std::ops::Range;
 
-use netchan::{BorrowedRecord, ChannelName, ChannelPositions, LogId, Offset, Position, Timestamp};
+use netchan::{BorrowedRecord, ChannelName, ChannelPositions, LogId, Offset, Position};
 use netchan_proto::batch::known_headers::Effect;
 
 /// So many times in a row may the cleaning overtake the receiver before it has found any of the missing keys.
@@ -32,8 +32,8 @@ struct OfLog {
     offsets: BTreeMap<Offset, Option<Vec<u8>>>,
     /// The keys whose records were in a gap.
     missing: BTreeSet<Vec<u8>>,
-    /// The first time of each value that was written, by the hash of its key.
-    written: HashMap<u64, Timestamp>,
+    /// The values that were written since the last gap, by the hashes of their keys.
+    written: HashMap<u64, u64>,
 }
 
 impl OfLog {
@@ -41,15 +41,11 @@ impl OfLog {
     fn is_news(&mut self, record: &BorrowedRecord<'_>) -> bool {
         let key = self.written.hasher().hash_one(record.key());
         let before = self.written.remove(&key);
-        let first_time = match record.effect() {
-            Effect::Value => record.timestamp,
-            Effect::Move(first_time) => first_time,
-            Effect::Deletion => return true,
-        };
+        let Some(value) = record.value_id() else { return true };
         if self.written.len() < MAX_WRITTEN {
-            self.written.insert(key, first_time);
+            self.written.insert(key, value);
         }
-        first_time == record.timestamp || before != Some(first_time)
+        record.effect() == Effect::Value || before != Some(value)
     }
 }
 
@@ -77,9 +73,11 @@ impl WantedKeys {
         (was_found || is_later) && (!self.is_per_key || log.is_news(record))
     }
 
-    /// Notes a gap. Returns true if that loses nothing, since the values of the wanted keys come again.
+    /// Notes a gap in a map. Returns true if that loses nothing, since the values of the wanted keys come again.
     pub(super) fn bridges(&mut self, log: LogId, gap: Range<Offset>) -> bool {
         let log = self.logs.entry(log).or_default();
+        // The reader of the output finds the deleted keys by those that come again.
+        log.written.clear();
         let lost: Vec<_> = log.offsets.range(gap).map(|(_, key)| key.clone()).collect();
         let has_only_keys = lost.iter().all(Option::is_some);
         log.missing.extend(lost.into_iter().flatten());

@@ -72,6 +72,9 @@ pub(super) async fn run(args: &args::Send, target: &Target, status: Status) -> R
             ));
             return Ok(Exit::Conflict);
         }
+        Err(error) if error.kind() == ErrorKind::OtherLog && !args.if_keys_unchanged.is_empty() => {
+            bail!("{error}")
+        }
         appended => appended?,
     };
     stopped?;

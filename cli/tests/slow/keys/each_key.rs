@@ -63,11 +63,24 @@ fn a_follower_leaves_out_only_the_moves_of_values_that_it_has_printed() {
     let _node = dir.serve("");
     put(&dir, "x --keys latest", "a=1\n");
     let time = super::json(&dir, "get x a")["time"].clone();
-    let follower = dir.spawn("recv x --current --each-key --count 3 -f %k=%s");
+    let follower = dir.spawn("recv x --current --each-key --count 4 -f %k=%s");
     follower.wait_for_stdout("a=1\n".len());
     // A copy of a map brings such records, also for keys that are new here.
-    let moved = |key| format!(r#"{{"key":"{key}","payload":"1","headers":{{"netchan-moved":{time}}}}}"#);
-    let lines = [moved("a"), moved("b"), moved("b"), r#"{"key":"a","payload":"2"}"#.to_owned()].join("\n");
+    let moved = |(key, value)| {
+        format!(r#"{{"key":"{key}","payload":"{value}","headers":{{"netchan-moved":{time}}}}}"#)
+    };
+    let lines = [("a", 1), ("b", 1), ("b", 1), ("a", 2), ("c", 1)].map(moved).join("\n");
     dir.run_with_stdin("send x --json", lines.as_bytes()).success();
-    assert_eq!(follower.wait().success().lines(), ["a=1", "b=1", "a=2"]);
+    assert_eq!(follower.wait().success().lines(), ["a=1", "b=1", "a=2", "c=1"]);
+}
+
+#[test]
+fn keys_that_a_plain_channel_loses_during_the_list_are_reported() {
+    let dir = TestDir::new();
+    let _node = dir.serve("");
+    put(&dir, "x", &(0..3000).map(|key| format!("{key}={:20000}\n", "")).collect::<String>());
+    let script = "{ netchan recv x --current --each-key --no-follow; echo $? >code; } |
+        { head -c 1 >/dev/null; netchan truncate x --before 2900 --yes; cat >/dev/null; }; cat code";
+    let done = dir.spawn_command(dir.shell(script)).wait().success();
+    assert!(done.lines() == ["3"] && done.stderr.contains("gone"), "{:?} {}", done.lines(), done.stderr);
 }

@@ -41,16 +41,35 @@ fn a_deletion_removes_the_row_of_its_key_whatever_its_id_and_the_filter_are() {
 }
 
 #[test]
-fn a_deletion_that_a_trigger_refuses_is_a_reject() {
+fn a_deletion_that_a_trigger_refuses_stops_no_load_also_after_a_cleaning() {
+    for effect in ["ABORT", "ROLLBACK"] {
+        let dir = TestDir::new();
+        create_small(&dir, &[("users", Keys::Latest)]);
+        put(&dir, "users", "1={\"id\":1}\n");
+        load(&dir, "users");
+        let trigger =
+            format!("CREATE TRIGGER kept BEFORE DELETE ON t BEGIN SELECT raise({effect}, 'rows stay'); END");
+        rusqlite::Connection::open(dir.path("shop.db")).unwrap().execute_batch(&trigger).unwrap();
+        dir.run("send users --delete-key 1").success();
+        put(&dir, "users", "2={\"id\":2}\n");
+        assert!(load(&dir, "users").contains("rows stay"));
+        assert_eq!(ids(&dir), "1 2");
+        have_it_cleaned(&dir);
+        assert!(load(&dir, "users").contains("refuses to delete"));
+        assert_eq!(ids(&dir), "1 2 busy");
+    }
+}
+
+#[test]
+fn with_a_filter_of_values_a_cleaning_is_a_loss_and_removes_no_row() {
     let dir = TestDir::new();
-    put(&dir, "users", "1={\"id\":1}\n");
-    load(&dir, "users");
-    let trigger = "CREATE TRIGGER kept BEFORE DELETE ON t BEGIN SELECT raise(ROLLBACK, 'rows stay'); END";
-    rusqlite::Connection::open(dir.path("shop.db")).unwrap().execute_batch(trigger).unwrap();
-    dir.run("send users --delete-key 1").success();
-    put(&dir, "users", "2={\"id\":2}\n");
-    assert!(load(&dir, "users").contains("rows stay"));
-    assert_eq!(ids(&dir), "1 2");
+    create_small(&dir, &[("users", Keys::Latest)]);
+    put(&dir, "users", "1={\"id\":1,\"new\":1}\n");
+    load(&dir, "users --filter json.new==1");
+    put(&dir, "users", "1={\"id\":1,\"new\":0}\n");
+    have_it_cleaned(&dir);
+    dir.run("load users --filter json.new==1 shop.db --table t --key-field id").code(3);
+    assert_eq!(ids(&dir), "1");
 }
 
 #[test]

@@ -13,6 +13,8 @@ pub struct Loaded {
     pub outcomes: Vec<Outcome>,
     /// The IDs of the rows that were removed, because their keys are deleted.
     pub removed: Vec<String>,
+    /// The IDs of the rows that the table refuses to delete, although the cleaning of their map shows that their keys are deleted.
+    pub not_removed: Vec<String>,
     /// Numbers that may not be stored as they were meant, by the index of their record.
     pub doubts: BTreeMap<usize, Vec<Doubt>>,
     /// Names of fields that the table has no place for.

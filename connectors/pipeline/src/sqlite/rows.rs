@@ -149,15 +149,30 @@ impl Rows<'_> {
         Ok(Outcome::Deletion)
     }
 
-    /// Removes the rows whose keys were deleted in a gap of a map, if these positions show that.
+    /// Removes the rows whose keys were deleted in a gap of a map, if these positions show that. Without `may_delete` they all stay.
+    /// A trigger may have ended the transaction afterwards.
     ///
     /// # Errors
-    /// The transaction has failed, or a trigger refuses it.
-    pub(super) fn remove_overdue(&self, positions: &ChannelPositions, loaded: &mut Loaded) -> Result<()> {
+    /// The transaction has failed.
+    pub(super) fn remove_overdue(
+        &self,
+        positions: &ChannelPositions,
+        may_delete: bool,
+        loaded: &mut Loaded,
+    ) -> Result<()> {
         for id in self.deletions.overdue(positions)? {
-            let was_there = self.columns.delete(self.connection, &id)?;
-            self.deletions.forget(&id)?;
-            loaded.removed.extend(was_there.then_some(id));
+            match may_delete.then(|| self.columns.delete(self.connection, &id)) {
+                Some(Err(error)) if !is_refusal(&error) => return Err(error.into()),
+                Some(Err(_)) if self.connection.is_autocommit() => break,
+                Some(Ok(was_there)) => {
+                    self.deletions.forget(&id)?;
+                    loaded.removed.extend(was_there.then_some(id));
+                }
+                Some(Err(_)) | None => {
+                    self.deletions.keep(&id)?;
+                    loaded.not_removed.push(id);
+                }
+            }
         }
         Ok(())
     }

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use netchan::{
     ChannelPositions, ErrorKind, Filter, GapReason, LogId, Node, Offset, Pattern, Position, Received, Start,
-    Target, parse_pattern, unless_silent,
+    Target, unless_silent,
 };
+use netchan_proto::filter::terms::Field;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
@@ -43,11 +44,21 @@ impl Loader {
         selection.is_of_all = options.is_of_all;
         selection.patience = options.patience;
         selection.follows = options.follows;
+        let sees_all_values =
+            options.filter.iter().flat_map(Filter::terms).all(|term| term.field == Field::Key);
         selection.filter = options.filter.map(with_deletions);
         selection.reports_deletions = true;
         selection.trailing_cursor = options.trailing_cursor;
         let channel = options.target.parse().ok().filter(|_| !selection.is_of_many());
-        let mut load = Load { loader: self, node, selection, channel, passes: BTreeMap::new(), on_event };
+        let mut load = Load {
+            loader: self,
+            node,
+            selection,
+            channel,
+            sees_all_values,
+            passes: BTreeMap::new(),
+            on_event,
+        };
         loop {
             match load.receive().await {
                 Ok(Ended::Done) => return Ok(()),
@@ -89,7 +100,7 @@ pub async fn unlocked<T>(
 /// Why a receiver has ended.
 enum Ended {
     Done,
-    /// A map has to be read on, or its gap has to be met again.
+    /// A map has to be read on.
     Early,
     /// A receiver by pattern would wait for ever for another channel of the name. One that does not follow takes the rest.
     Sealed,
@@ -102,6 +113,8 @@ struct Load<'a, F> {
     selection: Selection,
     /// The target, if it is one channel of one node.
     channel: Option<Target>,
+    /// The filter tests at most the key. Otherwise a key that does not come again may have a value that does not match.
+    sees_all_values: bool,
     /// The maps that have had a gap.
     passes: BTreeMap<LogId, Pass>,
     on_event: F,
@@ -175,7 +188,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
             Ok(Next::Loss(error))
                 if matches!(error.kind(), ErrorKind::Gap { why: GapReason::Retention, .. }) =>
             {
-                return self.see_gap(error).await;
+                self.see_gap(error).await?;
             }
             Ok(Next::Loss(error)) => {
                 // It is noted before any record that is sent again, which could otherwise undo a correction.
@@ -205,11 +218,10 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
     }
 
     /// Reports records that retention has removed. A map has lost none: its values come again, and the other keys are deleted.
-    async fn see_gap(&mut self, gap: netchan::Error) -> Result<Option<Ended>> {
-        let end = match unless_silent(None, self.end_of_map(&gap)).await {
-            Some(Ok(end)) => end,
-            Some(Err(error)) if !error.is_retryable() => None,
-            _ => return Ok(Some(Ended::Early)),
+    async fn see_gap(&mut self, gap: netchan::Error) -> Result<()> {
+        let end = match self.sees_all_values {
+            true => self.selection.end_of_pass(self.node, &gap).await,
+            false => None,
         };
         if let (Some(end), Some(log), ErrorKind::Gap { from, .. }) = (end, gap.log(), gap.kind())
             && self.transact(|loader| loader.begin_pass(log, end)).await?
@@ -226,20 +238,7 @@ impl<F: FnMut(Event<'_>)> Load<'_, F> {
         } else {
             (self.on_event)(Event::Loss(gap));
         }
-        Ok(None)
-    }
-
-    /// Returns the present end of the log with this gap, if that is known to keep the latest record of each key.
-    async fn end_of_map(&mut self, gap: &netchan::Error) -> Result<Option<Offset>, netchan::Error> {
-        let Some(name) = gap.channel().filter(|_| !self.selection.is_of_all) else { return Ok(None) };
-        let place =
-            parse_pattern(&self.selection.target)?.0.map_or(".".to_owned(), |remote| remote.to_string());
-        let target = format!("{place}/{name}");
-        if self.node.settings(&target).await?.settings.key_mode() != Some(netchan::Keys::Latest) {
-            return Ok(None);
-        }
-        let info = self.node.info(&target).await?;
-        Ok((gap.log() == Some(info.id)).then_some(info.next))
+        Ok(())
     }
 
     async fn see(&mut self, event: netchan::Event, source: &Source, seen: &mut Seen) -> Option<Ended> {

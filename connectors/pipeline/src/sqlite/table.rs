@@ -164,7 +164,7 @@ impl Table {
         held: Option<&Held>,
     ) -> Result<(Loaded, Held)> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
-        let mut refused = BTreeMap::new();
+        let (mut refused, mut may_delete) = (BTreeMap::new(), true);
         // Each attempt that a trigger rolls back has one more record refused.
         'attempt: loop {
             let (transaction, columns, found) = self.prepare(&mut connection)?;
@@ -202,7 +202,11 @@ impl Table {
             }
             let held = held.unwrap_or_default();
             if held.is_empty() {
-                rows.remove_overdue(after, &mut loaded)?;
+                rows.remove_overdue(after, may_delete, &mut loaded)?;
+                if transaction.is_autocommit() {
+                    may_delete = false;
+                    continue;
+                }
                 self.source.write(&transaction, &self.name, saved, after)?;
             }
             let moved = self.source.read(&transaction, &self.name)?;

@@ -202,7 +202,7 @@ impl<'a> Versions<'a> {
             let last = if version.was_sent_before(current) { current } else { version };
             let update = format!(
                 "UPDATE {table} SET (log, \"offset\", time, event_time) = (?2, ?3, ?4, coalesce(max(event_time, ?5), event_time, ?5)),
-                key = iif(?2 = ?6, ?7, key) WHERE id = ?1 AND is_current = 1"
+                key = iif(?2 = ?6 AND ?4 >= time, ?7, key) WHERE id = ?1 AND is_current = 1"
             );
             connection.prepare_cached(&update)?.execute(params![
                 id,

@@ -55,7 +55,9 @@ impl Drop for Pass {
     fn drop(&mut self) {
         let own = Arc::downgrade(&self.progress);
         locked(&self.log.0.keys.passes).retain(|pass| !pass.ptr_eq(&own));
-        self.log.0.resume_cleaning();
+        // A cleaner that is at work may have seen the hold, and has yet to note that its work stays due.
+        let is_cleaning = self.log.0.keys.cleaner.try_lock().is_err();
+        if is_cleaning { self.log.0.schedule_keys() } else { self.log.0.resume_cleaning() }
     }
 }
 

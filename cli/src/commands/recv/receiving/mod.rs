@@ -9,9 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, GapReason, Node, Offset, Position,
-};
+use netchan::{ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position};
 use netchan_pipeline::Error::OutputClosed;
 use netchan_pipeline::Source;
 use netchan_pipeline::export::{Export, Exporter, Step};
@@ -157,7 +155,11 @@ impl<'a> Receiving<'a> {
             let goes_on = !is_batch_due || self.execute().await?;
             match step {
                 // It is reported also if the command has failed: the position of another channel has passed its gap.
-                Step::Loss(error) => self.report_loss(error)?,
+                Step::Loss(error) => {
+                    if !self.bridges(node, args, &error).await {
+                        self.report_loss(error)?;
+                    }
+                }
                 Step::End(Ok(())) if goes_on && self.wanted_keys().is_some_and(WantedKeys::take_read_on) => {
                     self.export.reopen_source(node, with_losses(args)).await?;
                 }
@@ -242,13 +244,21 @@ impl<'a> Receiving<'a> {
         self.records.bound.as_mut()?.wanted_keys()
     }
 
-    fn report_loss(&mut self, error: Error) -> Result<()> {
-        if let (ErrorKind::Gap { from, to, why: GapReason::Retention }, Some(log)) =
-            (error.kind(), error.log())
-            && self.wanted_keys().is_some_and(|wanted| wanted.bridges(log, from..to))
-        {
-            return Ok(());
+    /// Returns true for a cleaning of a map that takes no key from the output of `--each-key`.
+    async fn bridges(&mut self, node: &Node, args: &args::Recv, gap: &Error) -> bool {
+        let (ErrorKind::Gap { from, to, .. }, Some(log), true) = (gap.kind(), gap.log(), args.each_key)
+        else {
+            return false;
+        };
+        let is_cleaning = with_losses(args).end_of_pass(node, gap).await.is_some();
+        let bridges = is_cleaning && self.wanted_keys().is_some_and(|wanted| wanted.bridges(log, from..to));
+        if is_cleaning && !bridges {
+            self.status.warn("the cleaning has overtaken this command, so it may have missed deletions; the values that are left follow");
         }
+        bridges
+    }
+
+    fn report_loss(&mut self, error: Error) -> Result<()> {
         if let (ErrorKind::Deleted, Some(channel)) = (error.kind(), error.channel()) {
             events::print_deleted(channel, error.why().is_none(), self.status);
             return Ok(());
