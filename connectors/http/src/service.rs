@@ -236,6 +236,10 @@ impl Routes {
         let path = path.map_err(|_| Refusal::invalid("the path is not UTF-8"))?;
         let channel =
             |prefix| path.strip_prefix(prefix).map(|name| ChannelName::new(name).map_err(Refusal::invalid));
+        // A follower refuses every route of a channel, so that the client or its proxy turns to the owner.
+        if path.strip_prefix("/v1/").is_some_and(|route| route.contains('/')) {
+            self.streams.check_in_service()?;
+        }
         let client = Client::of(request, &self.node, &self.origins, &self.keys);
         let admit = || match request.extensions.get::<Crowded>() {
             Some(_) if request.method != Method::HEAD => {

@@ -30,7 +30,10 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
     let mut is_second = false;
     while !is_stopping() {
         queues.table().room().ok_or_else(full)?;
-        streams.check_in_service()?;
+        // A takeover may have ended the first worker.
+        if is_second {
+            streams.check_in_service()?;
+        }
         let worker = queues.worker(name, &take.settings).await?;
         let least = worker.ready_at.saturating_duration_since(began) + MIN_WAIT;
         let until = began + take.wait.map_or(longest, |wait| wait.max(least).min(longest));
