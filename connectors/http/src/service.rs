@@ -190,7 +190,8 @@ impl Routes {
             // A browser that is sent to a channel of HTML must not run it beside the page and its token.
             (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
             (const { HeaderName::from_static("cross-origin-resource-policy") }, "same-origin"),
-            (header::CACHE_CONTROL, "no-store"),
+            // Fastly keeps a response that lacks the first word.
+            (header::CACHE_CONTROL, "private, no-store"),
         ];
         // All but the first are about bodies and caches, and would only slow appends down.
         let is_bare = request.method == Method::POST && response.body().is_end_stream();

@@ -25,9 +25,9 @@ async function start(options) {
 }
 
 /** Returns its origin. */
-async function caddy(node) {
+async function caddy(node, more = "") {
   const [origin, file] = [`http://${await freeHost()}`, join(node.directory, "Caddyfile")];
-  await writeFile(file, `{\nadmin off\nauto_https off\n}\n${origin} {\nbind 127.0.0.1\nreverse_proxy ${node.url}\n}\n`);
+  await writeFile(file, `{\nadmin off\nauto_https off\n}\n${origin} {\nbind 127.0.0.1\n${more}reverse_proxy ${node.url}\n}\n`);
   const env = { PATH: process.env.PATH, HOME: node.directory };
   const child = spawn("caddy", ["run", "--config", file, "--adapter", "caddyfile"], { env, stdio: "ignore" });
   onTestFinished(() => child.kill());
@@ -189,4 +189,18 @@ test("HEAD has the expiry behind a cache that turns it into GET", async () => {
   const cached = CONFIG.replace("http {", "http { proxy_cache_path cache keys_zone=all:1m; proxy_cache all;");
   const [origin] = await nginx(node, cached);
   expect((await fetch(`${origin}/v1/stream/x`, { method: "HEAD" })).headers.get("Stream-TTL")).toBe("600");
+});
+
+// NC-HTP-034
+test("the ETag of a value that Caddy has compressed works as a condition", async () => {
+  const node = await start();
+  await node.run(["create", "seats", "--keys", "latest"]);
+  const [origin, headers] = [await caddy(node, "encode gzip\n"), { "content-type": "application/json" }];
+  await fetch(`${origin}/v1/stream/seats`, { method: "PUT", headers });
+  const [seat, body] = [`${origin}/v1/key/seats?key=7A`, JSON.stringify("x".repeat(600))];
+  await fetch(seat, { method: "PUT", headers, body });
+  const tag = (await fetch(seat)).headers.get("etag");
+  expect(tag).toContain("-gzip");
+  const put = async () => (await fetch(seat, { method: "PUT", headers: { ...headers, "if-match": tag }, body })).status;
+  expect([await put(), await put()]).toEqual([204, 412]);
 });

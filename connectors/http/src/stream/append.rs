@@ -73,8 +73,8 @@ impl Append {
         };
         let stream_seq = headers::text(request, &STREAM_SEQ)?.unwrap_or_default().to_owned();
         let if_match = headers::text(request, &IF_MATCH)?.filter(|tag| *tag != "*").map(|tag| {
-            StreamOffset::parse(tag.trim_matches('"'))
-                .map_err(|_| Refusal::invalid("If-Match must be a value of Stream-Next-Offset"))
+            StreamOffset::of_tag(tag)
+                .ok_or_else(|| Refusal::invalid("If-Match must be a value of Stream-Next-Offset"))
         });
         Ok(Append {
             media_type: MediaType::of(request),

@@ -18,7 +18,7 @@ impl Read {
     pub(super) async fn into_events(mut self) -> Result<Response, Refusal> {
         let first = Some(self.begin(EVENT, false, HEARTBEAT).await?);
         let mut response = typed(StatusCode::OK, "text/event-stream", "")
-            .with(CACHE_CONTROL, "no-cache, no-store")
+            .with(CACHE_CONTROL, "private, no-cache, no-store")
             .with("x-accel-buffering", "no"); // or nginx would hold events back
         if self.reader.chunk.is_binary() {
             response = response.with("stream-sse-data-encoding", "base64");

@@ -41,6 +41,17 @@ impl StreamOffset {
             .ok_or_else(|| Refusal::invalid("an offset is -1, now, or a value of Stream-Next-Offset"))
     }
 
+    /// Parses the value of `If-Match`. A proxy that compresses a response marks its tag as weak, or appends `-gzip` or the like.
+    pub(super) fn of_tag(tag: &str) -> Option<Position> {
+        let tag = tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"');
+        StreamOffset::parse(
+            tag.split_once('-')
+                .filter(|(_, coding)| coding.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+                .map_or(tag, |(offset, _)| offset),
+        )
+        .ok()
+    }
+
     /// Offset 0 is valid with any epoch here, but conditions and receivers take only the first.
     pub(super) fn exact(position: Position) -> Position {
         if position.offset == Offset::ZERO { Position { epoch: Epoch(0), ..position } } else { position }

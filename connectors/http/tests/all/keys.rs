@@ -98,7 +98,7 @@ async fn a_read_has_the_newest_value_and_the_end_as_its_tag() {
         site.key("GET", "ann", &[&cached], "").await.is(304).has("etag", &tag);
         site.key("DELETE", "ann", &[], "").await.is(204);
         let reply = site.key("HEAD", "ann", &[&cached], "").await.is(404);
-        reply.has("etag", &end().await).has("cache-control", "no-store");
+        reply.has("etag", &end().await).has("cache-control", "private, no-store");
         let later = site.lines(&format!("a?format=records&offset={}", tag.trim_matches('"'))).await;
         assert_eq!((later.len(), &later[0]["key"]), (1, &json!("ann")));
         assert_eq!(site.restart().await.value("bob").await, "4");

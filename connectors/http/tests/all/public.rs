@@ -35,21 +35,33 @@ async fn only_long_polls_of_a_public_channel_at_an_exact_offset_are_shared() {
             "public, s-maxage=60",
         ),
         (format!("GET scores/a?live=long-poll&offset={end}&cursor=1"), "public, s-maxage=1"),
-        (format!("GET scores/a?live=long-poll&offset={end}"), "no-store"),
+        (format!("GET scores/a?live=long-poll&offset={end}"), "private, no-store"),
         (
             format!("GET scores/a?live=long-poll&offset={first}&filter=size>0").replace('>', "%3E"),
             "private, no-cache",
         ),
-        (format!("GET scores/a?live=long-poll&offset={private}&cursor=1"), "no-store"),
-        (format!("GET scores/a?live=sse&offset={first}"), "no-cache, no-store"),
+        (format!("GET scores/a?live=long-poll&offset={private}&cursor=1"), "private, no-store"),
+        (format!("GET scores/a?live=sse&offset={first}"), "private, no-cache, no-store"),
         (format!("GET scores/a?offset={first}"), "private, no-cache"),
         ("GET scores/a?live=long-poll&offset=-1&cursor=1".into(), "private, no-cache"),
         ("GET scores/a?live=long-poll&from_cursor=c&cursor=1".into(), "private, no-cache"),
-        ("GET scores/a?live=long-poll&offset=now&cursor=1".into(), "no-store"),
-        ("HEAD scores/a".into(), "no-store"),
+        ("GET scores/a?live=long-poll&offset=now&cursor=1".into(), "private, no-store"),
+        ("HEAD scores/a".into(), "private, no-store"),
         (format!("GET private?live=long-poll&offset={private}&cursor=1"), "private, no-cache"),
     ] {
         assert_eq!(site.call(&line, &[MAIN], "").await.header("cache-control"), expected, "{line}");
+    }
+}
+
+/// NC-HTP-064
+#[tokio::test(start_paused = true)]
+async fn a_long_poll_that_counts_from_the_end_of_a_public_channel_gets_its_offset_at_once() {
+    let (site, [_, end, _]) = site().await;
+    for start in ["offset=now", "last=0"] {
+        let began = tokio::time::Instant::now();
+        let reply = site.call(&format!("GET scores/a?live=long-poll&{start}"), &[], "").await;
+        reply.is(204).has("stream-next-offset", &end);
+        assert!(began.elapsed().as_secs() < 10, "{start}");
     }
 }
 

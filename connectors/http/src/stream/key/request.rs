@@ -126,11 +126,9 @@ fn condition(request: &Parts) -> Result<Condition, Refusal> {
 }
 
 fn position(tag: &str) -> Result<Position, Refusal> {
-    // A proxy that compresses a response marks its tag as weak. The position in it still means the same.
-    let position =
-        StreamOffset::parse(tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"')).map_err(|_| {
-            Refusal::invalid("If-Match must be *, one ETag of this route, or a Stream-Next-Offset")
-        })?;
+    let position = StreamOffset::of_tag(tag).ok_or_else(|| {
+        Refusal::invalid("If-Match must be *, one ETag of this route, or a Stream-Next-Offset")
+    })?;
     Ok(StreamOffset::exact(position))
 }
 
