@@ -127,6 +127,19 @@ impl Refusal {
         Refusal::invalid(format!("{field}: {why}")).field("field", field)
     }
 
+    /// The same fault of a body, where that is the part `path` of a larger one.
+    pub(crate) fn within(self, path: &str) -> Refusal {
+        match self.json()["field"].as_str() {
+            Some(field) => Refusal::invalid(format!("{path}.{}", self.message()))
+                .field("field", format!("{path}.{field}")),
+            None => Refusal::wrong(path, self.message()),
+        }
+    }
+
+    pub(crate) fn message(&self) -> &str {
+        self.json()["message"].as_str().unwrap_or_default()
+    }
+
     pub(crate) fn conflict(message: impl Display) -> Refusal {
         Refusal::new(StatusCode::CONFLICT, "conflict", message)
     }

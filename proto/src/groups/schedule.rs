@@ -51,6 +51,13 @@ impl Schedule {
 }
 
 impl Group {
+    /// The number of jobs that are [postponed](Self::postpone).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn postponed(&self) -> usize {
+        self.schedule.len()
+    }
+
     /// A record that `worker` has [taken](Self::take) is not sent to it, since it is `due` later. `wall` is the time by the clock.
     pub fn postpone(&mut self, worker: WorkerId, number: u64, due: Timestamp, now: Instant, wall: Timestamp) {
         if number >= UNSTORED || !self.holds(worker, number) {

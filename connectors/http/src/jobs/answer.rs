@@ -18,6 +18,13 @@ use crate::stream::Payload;
 
 type Settling = (Id, BoxFuture<'static, Result<(), Error>>);
 
+/// An answer that is on its way, unless it had nothing to store or was stale.
+struct Begun {
+    receipt: String,
+    settling: Result<Option<Settling>, Stale>,
+    fault: Option<Refusal>,
+}
+
 #[derive(Serialize)]
 struct Reply {
     answers: Vec<Status>,
@@ -51,7 +58,10 @@ pub(super) async fn run(
     // All answers are on their way before the first is awaited, so that they share a sync.
     let begun: Vec<_> = {
         let mut table = queues.table();
-        let begin = |Answer { receipt, action }| (begin(&mut table, name, &receipt, action), receipt);
+        let begin = |Answer { receipt, action, fault }| {
+            let settling = action.map_or(Ok(None), |action| begin(&mut table, name, &receipt, action));
+            Begun { receipt, settling, fault }
+        };
         answers.into_iter().map(begin).collect()
     };
     // The table has to learn the outcomes also if the client goes away.
@@ -62,14 +72,10 @@ pub(super) async fn run(
     Ok(typed(StatusCode::OK, JSON, serde_json::to_string(&reply).map_err(Refusal::unavailable)? + "\n"))
 }
 
-async fn settle(
-    queues: Weak<Queues>,
-    begun: Vec<(Result<Option<Settling>, Stale>, String)>,
-    _body: Payload,
-) -> Reply {
+async fn settle(queues: Weak<Queues>, begun: Vec<Begun>, _body: Payload) -> Reply {
     let mut answers = Vec::with_capacity(begun.len());
-    for (begun, receipt) in begun {
-        let (status, message) = match begun {
+    for Begun { receipt, settling, fault } in begun {
+        let (status, message) = match settling {
             Ok(Some((id, settled))) => {
                 let settled = settled.await;
                 if let Some(queues) = queues.upgrade() {
@@ -84,7 +90,10 @@ async fn settle(
             Ok(None) => ("ok", None),
             Err(stale) => describe(stale),
         };
-        answers.push(Status { receipt, status, message });
+        answers.push(match fault {
+            Some(fault) => Status { receipt, status: "invalid", message: Some(fault.message().to_owned()) },
+            None => Status { receipt, status, message },
+        });
     }
     Reply { answers }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use netchan::Error;
 use netchan::workers::Job;
+use netchan::{AsRecord, Error, RecordRef};
 use netchan_proto::limits::{KEY_CONTACT_TIME, RETURN_TIME};
+use serde::de::IgnoredAny;
 
 use super::request::{Assign, Outcome};
 use super::worker::SharedWorker;
@@ -27,7 +28,11 @@ impl Held {
         let job = self.job;
         match outcome {
             Outcome::Done(None) => job.done(),
-            Outcome::Done(Some(result)) => job.done_with(result),
+            Outcome::Done(Some(result)) => {
+                let result = result.as_record();
+                let string = self.worker.is_json().then(|| as_json_string(result.payload)).flatten();
+                job.done_with(RecordRef { payload: string.as_deref().unwrap_or(result.payload), ..result })
+            }
             Outcome::Retry { reason, .. } if self.is_last_attempt => job.give_up(reason),
             Outcome::Retry { delay: Some(delay), .. } => job.later(delay),
             Outcome::Retry { reason, .. } => job.failed(reason),
@@ -56,4 +61,11 @@ impl Held {
             Assign::Any | Assign::InTurn => self.job.give_back(),
         });
     }
+}
+
+/// Quotes a text that is no JSON. Among the results of a JSON queue it would stop their readers, and refusing it would repeat the job.
+fn as_json_string(payload: &[u8]) -> Option<Vec<u8>> {
+    let text =
+        str::from_utf8(payload).ok().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_err())?;
+    serde_json::to_vec(text).ok()
 }

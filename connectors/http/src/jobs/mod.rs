@@ -12,12 +12,14 @@
 //! |---|---|
 //! | `request` | the parameters of a take, and the answers |
 //! | `worker` | the native worker that all clients of a group share, and its stock |
+//! | `places` | the order of the takes that wait |
 //! | `held`, `table` | a job that a client has; all of them, with receipts and leases |
 //! | `queues` | the workers and the table, their upkeep and their stop |
 //! | `take`, `answer` | the two routes |
 
 mod answer;
 mod held;
+mod places;
 mod queues;
 mod request;
 mod table;

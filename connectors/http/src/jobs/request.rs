@@ -1,12 +1,14 @@
-//! The requests of a worker. A body is checked whole before any of its answers takes effect.
+//! The requests of a worker. Each answer is checked by itself, so that a bad one costs only its own job.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hyper::http::request::Parts;
 use netchan::{AsRecord, CursorName, NewRecord};
 use netchan_formats::json;
-use serde::Deserialize;
+use serde::de::Visitor;
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::fields::{self, Parameters};
@@ -75,7 +77,9 @@ impl Take {
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(super) receipt: String,
-    pub(super) action: Action,
+    /// An invalid answer has none, unless only its result is invalid. That fails the attempt.
+    pub(super) action: Option<Action>,
+    pub(super) fault: Option<Refusal>,
 }
 
 #[derive(Debug)]
@@ -96,7 +100,33 @@ pub(super) enum Outcome {
 #[serde(deny_unknown_fields)]
 struct Body<'a> {
     #[serde(borrow)]
-    answers: Vec<Fields<'a>>,
+    answers: Vec<&'a RawValue>,
+}
+
+#[derive(Default, Deserialize)]
+struct Receipt {
+    receipt: String,
+}
+
+/// A text in which half of a character is replaced. JavaScript cuts texts between the halves of an emoji, also in its own errors.
+struct Reason(String);
+
+impl<'de> Deserialize<'de> for Reason {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Reason, D::Error> {
+        deserializer.deserialize_bytes(Reason(String::new()))
+    }
+}
+
+impl Visitor<'_> for Reason {
+    type Value = Reason;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Reason, E> {
+        Ok(Reason(String::from_utf8_lossy(bytes).into_owned()))
+    }
 }
 
 #[derive(Deserialize)]
@@ -106,7 +136,7 @@ struct Fields<'a> {
     action: String,
     #[serde(borrow)]
     result: Option<&'a RawValue>,
-    reason: Option<String>,
+    reason: Option<Reason>,
     delay: Option<f64>,
     lease: Option<f64>,
 }
@@ -117,23 +147,41 @@ impl Answer {
         if answers.len() > MAX_JOBS as usize {
             return Err(Refusal::wrong("answers", format!("a request has at most {MAX_JOBS}")));
         }
-        answers.into_iter().enumerate().map(|(index, fields)| fields.check(index)).collect()
+        let answers: Vec<_> = answers.into_iter().enumerate().map(Answer::parse).collect();
+        match answers.first().and_then(|first| first.fault.clone()) {
+            Some(fault) if answers.iter().all(|answer| answer.action.is_none()) => Err(fault),
+            _ => Ok(answers),
+        }
+    }
+
+    fn parse((index, text): (usize, &RawValue)) -> Answer {
+        let text = text.get().as_bytes();
+        let mut answer = fields::body(text).and_then(Fields::check).unwrap_or_else(|fault| {
+            let Receipt { receipt } = serde_json::from_slice(text).unwrap_or_default();
+            Answer { receipt, action: None, fault: Some(fault) }
+        });
+        answer.fault = answer.fault.map(|fault| fault.within(&format!("answers[{index}]")));
+        answer
     }
 }
 
 impl Fields<'_> {
-    fn check(mut self, index: usize) -> Result<Answer, Refusal> {
-        let path = |field: &str| format!("answers[{index}].{field}");
+    fn check(mut self) -> Result<Answer, Refusal> {
         let seconds = |field, value: Option<f64>, range| {
-            value.map(|value| fields::seconds(&path(field), value, range)).transpose()
+            value.map(|value| fields::seconds(field, value, range)).transpose()
         };
-        let mut reason = || self.reason.take().unwrap_or_else(|| "the worker has given no reason".to_owned());
+        let mut reason =
+            || self.reason.take().map_or_else(|| "the worker has given no reason".to_owned(), |it| it.0);
+        let mut fault = None;
         let action = match &*self.action {
             "renew" => Action::Renew(seconds("lease", self.lease.take(), LEASES)?),
-            "done" => {
-                let result = self.result.take().map(record).transpose();
-                Action::Settle(Outcome::Done(result.map_err(|why| Refusal::wrong(&path("result"), why))?))
-            }
+            "done" => Action::Settle(match self.result.take().map(record).transpose() {
+                Ok(result) => Outcome::Done(result),
+                Err(why) => {
+                    fault = Some(Refusal::wrong("result", &why));
+                    Outcome::Retry { reason: format!("the result is invalid: {why}"), delay: None }
+                }
+            }),
             "retry" => {
                 let delay = seconds("delay", self.delay.take(), DELAYS)?;
                 Action::Settle(Outcome::Retry { reason: reason(), delay })
@@ -141,10 +189,7 @@ impl Fields<'_> {
             "reject" => Action::Settle(Outcome::Reject { reason: reason() }),
             "return" => Action::Settle(Outcome::Return),
             _ => {
-                return Err(Refusal::wrong(
-                    &path("action"),
-                    "it must be done, retry, reject, return or renew",
-                ));
+                return Err(Refusal::wrong("action", "it must be done, retry, reject, return or renew"));
             }
         };
         let unused = [
@@ -154,10 +199,8 @@ impl Fields<'_> {
             ("lease", self.lease.is_some()),
         ];
         match unused.into_iter().find(|(_, is_given)| *is_given) {
-            Some((field, _)) => {
-                Err(Refusal::wrong(&path(field), format!("the action {} has none", self.action)))
-            }
-            None => Ok(Answer { receipt: self.receipt, action }),
+            Some((field, _)) => Err(Refusal::wrong(field, format!("the action {} has none", self.action))),
+            None => Ok(Answer { receipt: self.receipt, action: Some(action), fault }),
         }
     }
 }

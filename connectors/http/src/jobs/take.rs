@@ -9,13 +9,13 @@ use netchan::workers::Job;
 use netchan::{Epoch, LogId, Position};
 use netchan_formats::{Encoder, Escape, Style};
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Call;
 use super::held::Held;
 use super::queues::refusal;
 use super::request::Take;
-use super::worker::{self, Gone, SharedWorker, Stock};
+use super::worker::{self, FRESH_TIME, Gone, SharedWorker, Stock};
 use crate::limits::JOB_PAGE;
 use crate::response::{JSON, Refusal, Response, typed};
 
@@ -28,6 +28,8 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
     let is_stopping = || queues.stopping.initialized() || queues.node.is_shutting_down();
     // A worker may have ended before this request, in a channel that was replaced since. So only the end of a second one counts.
     let mut is_second = false;
+    // The time from which the node has been able to answer.
+    let mut since = began;
     while !is_stopping() {
         queues.table().room().ok_or_else(full)?;
         // A takeover may have ended the first worker.
@@ -35,17 +37,16 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             streams.check_in_service()?;
         }
         let worker = queues.worker(name, &take.settings).await?;
-        let least = worker.ready_at.saturating_duration_since(began) + MIN_WAIT;
-        let until = began + take.wait.map_or(longest, |wait| wait.max(least).min(longest));
-        let gather = async {
-            let turn = timeout_at(until, worker.turn()).await.ok()?;
-            Some((worker.gather(take.max, until).await, turn))
-        };
+        since = since.max(worker.ready_at);
+        let wanted = take.wait.map_or(longest, |wait| wait.min(longest));
+        let until = (began + wanted).max(since + MIN_WAIT).min(began + longest);
+        let gather = worker.gather_in_turn(take.max, since + FRESH_TIME, until);
         let gathered = tokio::select! {
             biased;
             _ = queues.stopping.wait() => break,
             gathered = gather => gathered,
         };
+        worker.learn_type(&queues.node).await;
         call.permit()?;
         let Some((goes_on, _turn)) = gathered else { return Ok(response(Vec::new(), &[], false)) };
         let mut stock = worker.stock();
@@ -55,8 +56,17 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             queues.forget(&worker);
             return Err(Refusal::conflict(format!("{results} is sealed: delete it to do the jobs again")));
         }
+        let is_empty = matches!(goes_on, Ok(true)) && !stock.has_jobs() && stock.gone.is_empty();
+        if is_empty
+            && until < began + longest
+            && worker.is_passing_delayed(&queues.node, name, &take.settings.group)
+        {
+            // The node forgets its way when the worker leaves, so a client that seldom asks would never get beyond them.
+            since = Instant::now();
+            continue;
+        }
         if matches!(goes_on, Ok(true)) || !stock.gone.is_empty() {
-            let jobs = hand_out(call, take, &worker, &mut stock)?;
+            let jobs = hand_out(call, take, &worker, &mut stock, since.elapsed() < FRESH_TIME)?;
             return Ok(response(jobs, &std::mem::take(&mut stock.gone), false));
         }
         drop(stock);
@@ -78,10 +88,11 @@ fn hand_out(
     take: &Take,
     worker: &Arc<SharedWorker>,
     stock: &mut Stock,
+    is_fresh: bool,
 ) -> Result<Vec<u8>, Refusal> {
     let mut table = call.queues.table();
     let (count, bytes) = table.room().ok_or_else(full)?;
-    let jobs = stock.take(take, count, bytes.min(JOB_PAGE));
+    let jobs = stock.take(take, count, bytes.min(JOB_PAGE), is_fresh);
     let is_alone = jobs.len() == 1;
     let insert = |job: Job| {
         let (record, channel, attempt, len) =

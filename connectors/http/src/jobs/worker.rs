@@ -4,7 +4,8 @@
 //! would stop all clients to run it alone. Each take brings its own limit instead.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -12,8 +13,9 @@ use futures_util::stream::FuturesUnordered;
 use netchan::workers::{Job, Worker};
 use netchan::{AsRecord, ChannelName, Error, ErrorKind, Node, Offset};
 use netchan_proto::limits::GATHER_TIME;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::places::Places;
 use super::request::{Assign, Settings, Take};
 use crate::limits::JOB_PAGE;
 use crate::lock::lock;
@@ -25,6 +27,10 @@ const LINGER: Duration = Duration::from_millis(2);
 const STOCK_TIME: Duration = Duration::from_secs(1);
 /// An unused worker leaves its group after this time. Until then it would keep out workers that distribute in another way.
 const IDLE_TIME: Duration = Duration::from_secs(5);
+/// No client gives up this soon. An older take may have lost its client, since Varnish and HAProxy do not pass a hang-up on.
+pub(super) const FRESH_TIME: Duration = Duration::from_secs(2);
+/// A node that has found so many delayed jobs since the last look is still on its way through a backlog.
+const MANY_DELAYED: usize = 1000;
 
 #[derive(Debug)]
 pub(super) struct SharedWorker {
@@ -37,6 +43,13 @@ pub(super) struct SharedWorker {
     pub(super) sealed_results: Option<String>,
     /// Takes ask one after the other. A thousand that wait would otherwise have the node hand out jobs for all of them.
     turn: tokio::sync::Mutex<()>,
+    places: Places,
+    /// The channel, or its first partition.
+    first_log: String,
+    /// A channel may get its type until its first record, so this is asked at the first job.
+    is_json: OnceLock<bool>,
+    /// The delayed jobs that the node had found at the last look.
+    delayed: AtomicUsize,
     stock: Mutex<Stock>,
 }
 
@@ -79,12 +92,21 @@ impl SharedWorker {
             Assign::InTurn => builder.in_turn(),
         };
         let stock = Stock { jobs: VecDeque::new(), gone: Vec::new(), job_len: 1, used: Instant::now() };
+        let worker = builder.wait(false).give_up_after(PATIENCE).open().await?;
+        if settings.assign != Assign::Any {
+            // A client with a long lease may be gone, and the others' keys must not wait for it.
+            worker.keep_share_only_while_asking();
+        }
         Ok(Arc::new(SharedWorker {
-            worker: builder.wait(false).give_up_after(PATIENCE).open().await?,
+            worker,
             assign: settings.assign,
             ready_at: Instant::now() + if waits_for_others { GATHER_TIME } else { Duration::ZERO },
             sealed_results: are_results_sealed.then_some(results),
             turn: tokio::sync::Mutex::default(),
+            places: Places::default(),
+            first_log: if has_partitions { format!("./{name}@0") } else { format!("./{name}") },
+            is_json: OnceLock::new(),
+            delayed: AtomicUsize::new(0),
             stock: Mutex::new(stock),
         }))
     }
@@ -95,12 +117,55 @@ impl SharedWorker {
         stock
     }
 
-    pub(super) async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.turn.lock().await
+    /// Waits for the take's turn, and [gathers](Self::gather). Returns `None` if its turn has not come by `until`. Cancel safe.
+    ///
+    /// Takes come in the order of their arrival. But once `fresh_until` has passed, one gives way to all newer ones.
+    pub(super) async fn gather_in_turn(
+        &self,
+        most: usize,
+        fresh_until: Instant,
+        until: Instant,
+    ) -> Option<(Result<bool, Error>, tokio::sync::MutexGuard<'_, ()>)> {
+        let place = self.places.join();
+        loop {
+            let gathering = async {
+                let turn = timeout_at(until, self.turn.lock()).await.ok()?;
+                Some((self.gather(most, until).await, turn))
+            };
+            let giving_way = async {
+                sleep_until(fresh_until).await;
+                place.until_overtaken().await;
+            };
+            tokio::select! {
+                biased;
+                gathered = gathering => return gathered,
+                () = giving_way => timeout_at(until, place.until_newest()).await.ok()?,
+            }
+        }
+    }
+
+    /// Returns true if the node is still looking for a due job behind delayed ones.
+    pub(super) fn is_passing_delayed(&self, node: &Node, name: &ChannelName, group: &str) -> bool {
+        let found = node.postponed_jobs(name, group);
+        found.saturating_sub(self.delayed.swap(found, Ordering::Relaxed)) >= MANY_DELAYED
+    }
+
+    /// Finds out what [`is_json`](Self::is_json) returns, once there is a job.
+    pub(super) async fn learn_type(&self, node: &Node) {
+        if self.is_json.get().is_none()
+            && self.stock().has_jobs()
+            && let Ok(described) = node.settings(&self.first_log).await
+        {
+            self.is_json.get_or_init(|| described.content.is_some_and(|content| content.as_str() == "json"));
+        }
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.is_json.get() == Some(&true)
     }
 
     /// Fills the stock with up to `most` jobs, and waits for the first `until` then. Returns false if the worker has ended. Cancel safe.
-    pub(super) async fn gather(&self, most: usize, mut until: Instant) -> Result<bool, Error> {
+    async fn gather(&self, most: usize, mut until: Instant) -> Result<bool, Error> {
         let missing = {
             let stock = self.stock();
             if stock.has_jobs() || !stock.gone.is_empty() {
@@ -147,7 +212,7 @@ impl Stock {
     }
 
     /// Takes the jobs for one response. The last one may exceed `bytes`.
-    pub(super) fn take(&mut self, take: &Take, most: usize, bytes: usize) -> Vec<Job> {
+    pub(super) fn take(&mut self, take: &Take, most: usize, bytes: usize, is_fresh: bool) -> Vec<Job> {
         // If the last attempt of a job that has failed before kills its client, no other job is to die with it.
         let runs_alone = |job: &Job| job.attempt() > 1 && take.is_last(job.attempt());
         let (mut count, mut used) = (0, 0);
@@ -156,6 +221,11 @@ impl Stock {
                 break;
             }
             (count, used) = (count + 1, used + len(job));
+        }
+        // The end of this lease would make the job dead. A client that is still there asks again at once, and gets it then.
+        let may_die = count <= 1 && self.jobs.front().is_some_and(|(job, _)| take.is_last(job.attempt()));
+        if may_die && !is_fresh {
+            return Vec::new();
         }
         self.jobs.drain(..count.max(1).min(self.jobs.len())).map(|(job, _)| job).collect()
     }

@@ -196,9 +196,8 @@ async fn only_the_job_that_kills_its_clients_is_dead() {
         let site = with_jobs(&["good", "poison", "good too"]).await;
         site.node.seal("a").await.unwrap();
         let (path, mut done) = (format!("a?max=10&lease=2&attempts={attempts}"), 0);
-        while let jobs = site.take(&path).await
-            && !jobs.is_empty()
-        {
+        while site.node.groups("a").await.unwrap().first().is_none_or(|group| group.position.0 < 3) {
+            let jobs = site.take(&path).await;
             if jobs.iter().all(|job| seen(job).0 != "poison") {
                 done += join_all(jobs.iter().map(|job| site.done(job))).await.len();
             }
@@ -383,7 +382,7 @@ async fn clients_have_at_most_4096_jobs_of_a_group_and_use_at_most_1024_groups()
 
 /// NC-HTP-042
 #[tokio::test(start_paused = true)]
-async fn a_wrong_field_is_named_and_no_answer_of_its_request_takes_effect() {
+async fn a_wrong_field_is_named_and_its_request_has_no_effect() {
     let site = with_jobs(&["x"]).await;
     for query in [
         "maks=1",
@@ -407,19 +406,95 @@ async fn a_wrong_field_is_named_and_no_answer_of_its_request_takes_effect() {
     for (action, more, field) in [
         ("finish", json!({}), "action"),
         ("done", json!({"reslt": 1}), "reslt"),
-        ("done", json!({"result": 1}), "result"),
-        ("done", json!({"result": {"payload": 1, "key": "k".repeat(70_000)}}), "result"),
         ("done", json!({"delay": 1}), "delay"),
         ("retry", json!({"delay": "1"}), "delay"),
         ("retry", json!({"delay": -1}), "delay"),
         ("renew", json!({"lease": 1e300}), "lease"),
     ] {
-        let body = json!({"answers": [done, answer(&job, action, more)]}).to_string();
+        let body = json!({"answers": [answer(&job, action, more)]}).to_string();
         let error = site.call("POST /v1/answers/a", &[], &body).await.is(400).error("invalid").await;
-        assert_eq!(error["field"], format!("answers[1].{field}"));
+        assert_eq!(error["field"], format!("answers[0].{field}"));
     }
     site.call("POST /v1/answers/a", &[], &json!({"answers": vec![&done; 1001]}).to_string()).await.is(400);
     assert_eq!(site.done(&job).await, "ok");
+}
+
+/// NC-HTP-058
+#[tokio::test(start_paused = true)]
+async fn a_bad_answer_costs_only_its_own_job() {
+    let site = with_jobs(&["good", "misspelt", "NaN", "long key", "half"]).await;
+    let jobs: [Value; 5] = site.take_exactly("a?attempts=1").await;
+    let actions = [
+        ("done", json!({})),
+        ("done", json!({"reslt": 1})),
+        ("done", json!({"result": {"payload": null}})),
+        ("done", json!({"result": {"payload": 1, "key": "k".repeat(70_000)}})),
+        ("reject", json!({"reason": "HALF"})),
+    ];
+    let answers: Vec<_> =
+        jobs.iter().zip(actions).map(|(job, (action, more))| answer(job, action, more)).collect();
+    let body = json!({"answers": answers}).to_string().replace("HALF", r"half of \ud83d");
+    let reply = site.call("POST /v1/answers/a", &[], &body).await.is(200).json().await;
+    let statuses: Vec<_> = reply["answers"].as_array().unwrap().iter().map(|it| &it["status"]).collect();
+    assert_eq!(statuses, ["ok", "invalid", "invalid", "invalid", "ok"]);
+    assert!(reply["answers"][1]["message"].as_str().unwrap().starts_with("answers[1].reslt"), "{reply}");
+    let dead = site.records("a.dead").await;
+    let reasons = dead.iter().map(|it| str::from_utf8(it.headers().get("reason").unwrap()).unwrap());
+    assert_eq!(Vec::from_iter(reasons.map(|reason| &reason[..7])), ["the res", "the res", "half of"]);
+    assert_eq!(site.done(&jobs[1]).await, "ok");
+}
+
+/// NC-HTP-058
+#[tokio::test(start_paused = true)]
+async fn a_text_becomes_a_string_among_the_results_of_a_json_queue() {
+    let site = Site::in_memory().await;
+    site.node.create("a", Settings::default()).await.unwrap();
+    // The channel gets its type after the first take.
+    assert_eq!(site.take("a?wait=0").await.len(), 0);
+    site.call("PUT a", &[("content-type", "application/json")], "").await;
+    site.call("POST /v1/records/a", &[], r#"[{"payload":1},{"payload":2}]"#).await.is(204);
+    let jobs: [Value; 2] = site.take_exactly("a?wait=1").await;
+    for (job, payload) in jobs.iter().zip([json!({"sum": 3}), json!("sent to \"ann\"")]) {
+        assert_eq!(site.say(job, "done", json!({"result": {"payload": payload}})).await, "ok");
+    }
+    assert_eq!(site.get("a.results").await.is(200).json().await, json!([{"sum": 3}, "sent to \"ann\""]));
+}
+
+/// A proxy keeps the takes of clients that have given up.
+///
+/// NC-HTP-059
+#[tokio::test(start_paused = true)]
+async fn an_old_take_gives_way_to_a_newer_one_and_gets_no_last_attempt() {
+    let site = Site::in_memory().await;
+    site.node.create("a", Settings::default()).await.unwrap();
+    let after = async |seconds, path| {
+        sleep(seconds * SECOND).await;
+        site.take(path).await.len()
+    };
+    let send = async |seconds| {
+        sleep(seconds * SECOND).await;
+        site.send("a", &["x"]).await;
+    };
+    let path = "a?lease=600";
+    assert_eq!(tokio::join!(after(0, path), after(5, path), after(10, path), send(14)), (0, 0, 1, ()));
+    let path = "a?attempts=1";
+    assert_eq!(tokio::join!(after(0, path), send(5)), (0, ()));
+    assert_eq!(seen(&site.take(path).await[0]), ("x", 1));
+}
+
+/// NC-HTP-059
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_other_jobs_do_not_wait_for_a_client_that_has_vanished() {
+    let site = Site::in_memory().await;
+    send_keyed(&site, [("first", "x")]).await;
+    let [_kept] = site.take_exactly("a?assign=by_key&lease=900").await;
+    let worker = site.node.worker("a").by_key().open().await.unwrap();
+    send_keyed(&site, (0..40).map(|key| (key, "y"))).await;
+    let began = Instant::now();
+    for _ in 0..40 {
+        worker.next().await.unwrap().unwrap().done().await.unwrap();
+    }
+    assert!(began.elapsed() < 60 * SECOND);
 }
 
 /// Clients vanish, answer late and repeat themselves, while the service is replaced under them.

@@ -1,5 +1,6 @@
 //! The groups of a node's own channels.
 
+use netchan_proto::ChannelName;
 use netchan_proto::wire::{Cursors, GroupInfo};
 
 use crate::api::Node;
@@ -8,6 +9,13 @@ use crate::driver::Runtime;
 use crate::error::Error;
 
 impl<Rt: Runtime> Node<Rt> {
+    /// The delayed jobs that a group of this node's channel has come across since its workers began.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn postponed_jobs(&self, channel: &ChannelName, group: &str) -> usize {
+        self.0.node().groups().postponed(channel, group)
+    }
+
     /// Like [`groups`](Self::groups), but of the channels in this node's own data directory, without a connection. May wait
     /// for the disk.
     ///

@@ -119,6 +119,13 @@ impl<Rt: Runtime> Worker<Rt> {
         Stopper(Arc::downgrade(&self.intake))
     }
 
+    /// Lets other workers have its keys and turns once it has not asked for a second, also while it has jobs.
+    #[doc(hidden)]
+    pub fn keep_share_only_while_asking(&self) {
+        self.intake.single.iter().for_each(|queue| queue.keep_share_only_while_asking());
+        self.intake.pool.keep_share_only_while_asking();
+    }
+
     /// Takes no more jobs. Ready when all that the program has are answered, and the answers have taken effect.
     ///
     /// # Errors

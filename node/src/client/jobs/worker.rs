@@ -95,6 +95,8 @@ struct State {
     room: Option<usize>,
     /// Since when the program has asked for nothing although the node may keep jobs for it.
     idle_since: Option<Instant>,
+    /// The jobs that the program has do not keep its share of keys or turns.
+    gives_up_share: bool,
     answers: VecDeque<Answer>,
     /// Answers that were sent and are not settled, in order.
     unsettled: VecDeque<Answer>,
@@ -315,7 +317,8 @@ impl State {
     /// Tells the node how many jobs the program works on. One that has not asked for a while gets none, and one that is slower than
     /// it was gets none ahead.
     fn set_room(&mut self, flow: &mut MessageFlow, lease: Duration, now: Instant) {
-        let (room, told) = (self.taken.len() + self.asking, self.room.unwrap_or(0));
+        let room = if self.gives_up_share && self.asking == 0 { 0 } else { self.taken.len() + self.asking };
+        let told = self.room.unwrap_or(0);
         let is_idle = self.asking == 0 && room <= told && self.room != Some(room);
         self.idle_since = if is_idle { self.idle_since.or(Some(now)) } else { None };
         let was_overrated = self.is_overrated;
@@ -371,6 +374,10 @@ impl WorkQueue {
         lock(&self.state)
             .has_returned_taken
             .then(|| Error::new(ErrorKind::JobLost, text).of(&self.name).for_good())
+    }
+
+    pub(crate) fn keep_share_only_while_asking(&self) {
+        lock(&self.state).gives_up_share = true;
     }
 
     pub(super) fn set_holder(&self, holder: Option<Holder>) {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use netchan_proto::Timestamp;
 use netchan_proto::groups::{Group, GroupCounts, RestoredAt};
 use netchan_proto::limits::{MAX_CURSORS, RETURN_TIME};
 use netchan_proto::wire::{Assign, CursorKey, Cursors as ListCursors, GroupInfo, GroupsReply};
+use netchan_proto::{ChannelName, Timestamp};
 use netchan_store::{CursorError, Log, Store};
 
 use super::{CallMemory, Callers, GroupEnd, JobGroup, LostWorkers, State, look};
@@ -94,6 +94,19 @@ impl Groups {
         if let Some(group) = open {
             group.end(GroupEnd::Moved);
         }
+    }
+
+    /// The open groups of a channel, and of its partitions.
+    fn of_channel(&self, name: &ChannelName) -> Vec<Arc<JobGroup>> {
+        let open = lock(&self.open);
+        let own = open.iter().filter(|(key, _)| key.channel == *name || key.channel.base() == *name);
+        own.filter_map(|(_, group)| group.upgrade()).collect()
+    }
+
+    /// The delayed jobs that this group has come across while it was open.
+    pub(crate) fn postponed(&self, name: &ChannelName, group: &str) -> usize {
+        let own = self.of_channel(name).into_iter().filter(|it| it.key.cursor.as_str() == group);
+        own.map(|it| lock(&it.state).group.postponed()).sum()
     }
 
     /// The highest [fill](Group::fill_percent) of an open group.

@@ -44,6 +44,7 @@ struct State {
     /// The jobs that the program has, and their keys if jobs are distributed by key.
     open: usize,
     keys: HashSet<Bytes>,
+    gives_up_share: bool,
     /// Tasks that ask for a job, and those of them that are to be woken. Each wakes the next one when it stops asking.
     asking: usize,
     takers: Vec<(u64, Waker)>,
@@ -126,12 +127,16 @@ impl Pool {
         state.ended.clone().map_or(Poll::Pending, Poll::Ready)
     }
 
+    pub(crate) fn keep_share_only_while_asking(&self) {
+        lock(&self.state).gives_up_share = true;
+    }
+
     /// Tells each queue what the program wants. Returns when that changes, unless `driver` is woken before.
     pub(crate) fn share(&self, driver: &Waker, now: Instant) -> Option<Instant> {
         let mut state = lock(&self.state);
         state.driver = Some(driver.clone());
         let has_jobs = || state.open > 0 || state.queues.iter().any(|queue| queue.is_awaited());
-        let is_busy = state.asking > 0 || (self.assign != Assign::Any && has_jobs());
+        let is_busy = state.asking > 0 || (self.assign != Assign::Any && !state.gives_up_share && has_jobs());
         if std::mem::replace(&mut state.was_busy, is_busy) && !is_busy {
             state.active_until = None;
         }
@@ -140,6 +145,7 @@ impl Pool {
             is_active: is_busy || until.is_some(),
             asking: state.asking.div_ceil(state.queues.len().max(1)),
             keys: state.keys.len(),
+            gives_up_share: state.gives_up_share,
         };
         // If other workers have emptied one log, the program is not to wait for each of the others in turn.
         if state.queues.iter().filter(|queue| queue.share(demand)).count() > 0 {

@@ -27,6 +27,8 @@ pub(crate) struct Demand {
     pub(crate) asking: usize,
     /// Keys that it works on.
     pub(crate) keys: usize,
+    /// Unless it is active, its jobs do not keep its share of keys or turns.
+    pub(crate) gives_up_share: bool,
 }
 
 /// The claim of a log whose jobs were returned. Without it, the nearest node would win each time that the program asks.
@@ -107,11 +109,14 @@ impl Share {
 
     /// Gives back the jobs that the program has no time for, and returns the room.
     fn fit(&mut self, state: &mut State, assign: Assign, now: Instant) -> usize {
-        let (Demand { is_active, asking, keys }, taken) = (self.demand, state.taken.len());
+        let (Demand { is_active, asking, keys, gives_up_share }, taken) = (self.demand, state.taken.len());
         let is_slow = state.jobs.front().is_some_and(|job| job.came.plus(IDLE_TIME) <= now);
         if !state.jobs.is_empty() && (!is_active || (is_slow && assign == Assign::Any)) {
             self.turn = if assign == Assign::Any { Turn::Owed } else { Turn::None };
             state.return_jobs();
+        }
+        if !is_active && gives_up_share {
+            return 0;
         }
         if !is_active || self.turn == Turn::Owed {
             return taken;
