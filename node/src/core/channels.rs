@@ -119,6 +119,7 @@ impl NodeCore {
         };
         if before > Offset::ZERO {
             log.truncate_before(before).map_err(|error| Error::from(error).of(name))?;
+            self.groups().truncated(&log);
         }
         Ok(self.description(&log, settings(&log)?))
     }

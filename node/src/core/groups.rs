@@ -64,6 +64,8 @@ struct State {
     is_end_told: bool,
     /// When to try again to store a job that has failed too often.
     bury_from: Instant,
+    /// The records before it were truncated, and no worker was told yet.
+    truncation: Option<Offset>,
     /// The streams must begin again, for this reason.
     ended: Option<GroupEnd>,
 }
@@ -136,6 +138,23 @@ impl JobGroup {
         let workers: Vec<Waker> = state.workers.values().cloned().collect();
         drop(state);
         workers.into_iter().for_each(Waker::wake);
+    }
+
+    fn note_truncation(&self, start: Offset) {
+        let mut state = lock(&self.state);
+        state.truncation = state.truncation.max(Some(start));
+        let workers: Vec<Waker> = state.workers.values().cloned().collect();
+        drop(state);
+        workers.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn has_truncation(&self) -> bool {
+        lock(&self.state).truncation.is_some()
+    }
+
+    /// Returns once the offset before which the log was truncated.
+    pub(crate) fn take_truncation(&self) -> Option<Offset> {
+        lock(&self.state).truncation.take()
     }
 
     /// Changes the group, and wakes the workers for which it has something to do.

@@ -81,6 +81,10 @@ impl JobRecords {
         Ok(part)
     }
 
+    pub(crate) fn clear(&self) {
+        lock(&self.0).clear();
+    }
+
     /// Frees a part that is too large to be kept for workers that may be slow.
     pub(crate) fn shrink(&self) {
         lock(&self.0).retain(|part| part.size <= MAX_KEPT);

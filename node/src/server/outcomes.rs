@@ -1,5 +1,6 @@
 //! The channels `NAME.results` and `NAME.dead`, with what has become of the jobs of the channel NAME.
 
+use netchan_proto::filter::is_json;
 use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Settings, Timestamp};
 use netchan_store::{AppendError, Log, LogOptions, Retention};
@@ -68,9 +69,16 @@ pub(super) fn name_beside(log: &Log, kind: &str) -> Result<ChannelName, Error> {
 
 /// The channel of this kind, created with the settings of that with the jobs if it does not exist. Dead jobs are all kept.
 ///
-/// Of the node's defaults for its name it gets the ceiling and the expiry. It gets the others only from patterns that do not match the
-/// jobs too, since a limit that is meant for jobs must not delete dead ones.
-pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, ErrorFrame> {
+/// Of the node's defaults for its name it gets the ceiling, and results get the expiry. It gets the others only from patterns that do not
+/// match the jobs too, since a limit that is meant for jobs must not delete dead ones.
+///
+/// It has the content of the jobs, unless that is JSON and its `first` record is not: readers of JSON would stop there.
+pub(super) fn beside(
+    node: &NodeCore,
+    log: &Log,
+    kind: &str,
+    first: Option<&Record>,
+) -> Result<Log, ErrorFrame> {
     let open = || -> Result<Log, Error> {
         let options = settings(log)?.options;
         let name = name_beside(log, kind)?;
@@ -87,10 +95,12 @@ pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, Erro
             jobs => jobs,
         };
         let options = LogOptions { partitions: None, retention, ..options };
-        let options = merge(&node.defaults().only_for(&name, &log.name().base()), &options);
-        let beside = node.open_expiring(&name, &options, &expiry)?;
-        if let Some(content) = log.content() {
-            // Results are encoded like the jobs; what is not, a receiver finds out.
+        let own = node.defaults().only_for(&name, &log.name().base());
+        let expiry =
+            if kind == DEAD && expiry.expires() { expiry.expire_idle(own.expires_idle()) } else { expiry };
+        let beside = node.open_expiring(&name, &merge(&own, &options), &expiry)?;
+        let is_text = first.is_some_and(|first| !is_json(&first.payload));
+        if let Some(content) = log.content().filter(|content| !(is_text && content.as_str() == "json")) {
             beside.set_content(content)?;
         }
         Ok(beside)

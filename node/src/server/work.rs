@@ -66,6 +66,7 @@ impl WorkOrder {
         bury(node, group, self.now, &mut worked.messages);
         if self.wants_more {
             let wall = node.clock();
+            skip_truncated(group, &mut worked.messages);
             group.release_due(self.now, wall);
             find_keys(group, &mut worked.messages).map_err(error_frame)?;
             self.next_jobs(group, wall, &mut worked.messages)?;
@@ -75,10 +76,7 @@ impl WorkOrder {
         worked.is_finished = group.is_finished();
         if worked.is_finished && are_all_finished(node, group.log()) {
             // There will be no more results.
-            group
-                .results(node.store(), || beside(node, group.log(), RESULTS))?
-                .seal()
-                .map_err(error_frame)?;
+            with_results(node, group, None, |results| results.seal().map_err(error_frame))?;
         }
         Ok(worked)
     }
@@ -92,18 +90,19 @@ impl WorkOrder {
         if self.results.is_empty() {
             return Ok(());
         }
-        let results = group.results(node.store(), || beside(node, group.log(), RESULTS))?;
-        for StoredResult { result, .. } in &self.results {
-            let record = with_labels(result, &labels(group, result.offset));
-            append(&results, &record.as_record()).map_err(|error| match error.code {
-                ErrorCode::SEALED => {
-                    let text = format!("{} is sealed: delete it to do the jobs again", results.name());
-                    ErrorFrame::new(ErrorCode::SEALED, text)
-                }
-                _ => error,
-            })?;
-        }
-        results.sync().map_err(error_frame)?;
+        with_results(node, group, self.results.first().map(|it| &it.result), |results| {
+            for StoredResult { result, .. } in &self.results {
+                let record = with_labels(result, &labels(group, result.offset));
+                append(results, &record.as_record()).map_err(|error| match error.code {
+                    ErrorCode::SEALED => {
+                        let text = format!("{} is sealed: delete it to do the jobs again", results.name());
+                        ErrorFrame::new(ErrorCode::SEALED, text)
+                    }
+                    _ => error,
+                })?;
+            }
+            results.sync().map_err(error_frame)
+        })?;
         for StoredResult { answer, attempt, result } in self.results.drain(..) {
             let number = result.offset.0;
             if !group.stored(self.worker, attempt, result, self.now) {
@@ -169,6 +168,23 @@ impl WorkOrder {
     }
 }
 
+/// Changes the channel of results. If that was deleted, it is created again: the jobs are not to suffer because nobody wants its records.
+fn with_results<T>(
+    node: &NodeCore,
+    group: &JobGroup,
+    first: Option<&Record>,
+    change: impl Fn(&Log) -> Result<T, ErrorFrame>,
+) -> Result<T, ErrorFrame> {
+    let attempt = || change(&group.results(node.store(), || beside(node, group.log(), RESULTS, first))?);
+    match attempt() {
+        Err(error) if error.code == ErrorCode::DELETED => {
+            group.forget_results();
+            attempt()
+        }
+        changed => changed,
+    }
+}
+
 /// Whether all groups of a sealed channel have finished, in all its partitions if it has some.
 fn are_all_finished(node: &NodeCore, log: &Log) -> bool {
     let Some(store) = node.store() else { return false };
@@ -189,7 +205,8 @@ fn bury(node: &NodeCore, group: &JobGroup, now: Instant, messages: &mut Vec<u8>)
     while group.has_dead(now)
         && let Some(dead) = group.take_dead()
     {
-        let stored = beside(node, group.log(), DEAD).and_then(|to| store_dead(group, &to, &dead, messages));
+        let stored =
+            beside(node, group.log(), DEAD, None).and_then(|to| store_dead(group, &to, &dead, messages));
         if let Err(error) = &stored {
             let (channel, why) = (group.log().name(), &error.text);
             tracing::error!(%channel, job = dead.number, why, "cannot store a job that has failed too often");
@@ -212,6 +229,15 @@ fn store_dead(group: &JobGroup, to: &Log, dead: &Dead, messages: &mut Vec<u8>) -
     labels.extend([(ATTEMPTS, dead.attempts.to_string()), (REASON, dead.reason.clone())]);
     append(to, &with_labels(record, &labels).as_record())?;
     to.sync().map(drop).map_err(error_frame)
+}
+
+/// Drops the jobs that an operator has deleted. Those that are read already, or delayed, would otherwise still run.
+fn skip_truncated(group: &JobGroup, messages: &mut Vec<u8>) {
+    let Some(start) = group.take_truncation() else { return };
+    group.records().clear();
+    if let Some(from) = group.skip_to(start) {
+        JobMessage::Gone(from.0, start.0).put(messages);
+    }
 }
 
 /// Reads the keys of the next records, if jobs are distributed by key. Tells the worker of records that are gone.

@@ -500,6 +500,7 @@ impl Working {
         let is_leaving = self.is_draining || self.is_dismissed || is_stopping;
         let wants_more = !is_leaving && !is_busy && !self.waits_for_output;
         let has_jobs = wants_more && self.group.has_room(self.worker) && self.has_more_jobs()?;
+        let has_jobs = has_jobs || (wants_more && self.group.has_truncation());
         let is_finished = self.group.is_done() && !self.is_finished;
         let has_dead = self.group.has_dead(shared.now);
         if self.settled == self.answers && !has_jobs && !has_dead && !is_finished && !must_save {

@@ -41,6 +41,8 @@ pub use self::error::{FilterError, FilterProblem, TooCostly};
 pub use self::record_view::View;
 use self::regex::Regex;
 pub use self::unknown_value::UnknownValue;
+#[doc(hidden)]
+pub use self::valid_json::is_json;
 use crate::types::Timestamp;
 
 /// A parsed filter. Cheap to clone. Filters are equal if their texts are.

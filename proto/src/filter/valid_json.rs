@@ -7,7 +7,9 @@ use super::number::Decimal;
 use crate::limits::MAX_FILTER_JSON_DEPTH;
 
 /// Returns whether `payload` is JSON that is nested at most [`MAX_FILTER_JSON_DEPTH`] deep.
-pub(super) fn is_json(payload: &[u8]) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn is_json(payload: &[u8]) -> bool {
     let text = payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(payload);
     after_value(text, 0).is_some_and(|rest| after_space(rest).is_empty())
 }

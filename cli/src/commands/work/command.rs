@@ -74,7 +74,7 @@ pub(super) enum Attempt {
 
 impl JobCommand {
     /// # Errors
-    /// There is no such program. A job would only use up its attempts.
+    /// There is no such program, no shell or no directory for temporary files. A job would only use up its attempts.
     pub(super) fn new(args: &crate::args::Work, stop: Stop) -> Result<JobCommand> {
         if let Some(program) = args.command.first().filter(|program| !can_run(program)) {
             let program = program.to_string_lossy();
@@ -85,6 +85,14 @@ impl JobCommand {
                 false => bail!("there is no program {program}"),
             }
         }
+        let has_shell = std::process::Command::new("sh").args(["-c", ":"]).stdin(Stdio::null()).status();
+        has_shell.context("each job needs the program sh, which cannot be run")?;
+        tempfile::tempfile().with_context(|| {
+            format!(
+                "each job needs a file in {}; TMPDIR names another directory",
+                std::env::temp_dir().display()
+            )
+        })?;
         let (words, group) = (args.command.clone(), args.group.clone());
         let contact = contact_time(if args.by_key { Assign::ByKey } else { Assign::Any }, args.lease);
         let guard = Guard::start(contact).context("cannot start the process that guards the commands")?;

@@ -62,6 +62,7 @@ impl Groups {
             callers: Callers::new(&self.call_memory),
             is_end_told: false,
             bury_from: at.now,
+            truncation: None,
             ended: None,
         };
         let (key, generation) = (key.clone(), stored.generation);
@@ -101,6 +102,12 @@ impl Groups {
         let open = lock(&self.open);
         let own = open.iter().filter(|(key, _)| key.channel == *name || key.channel.base() == *name);
         own.filter_map(|(_, group)| group.upgrade()).collect()
+    }
+
+    /// An operator has deleted the oldest records of this log.
+    pub(crate) fn truncated(&self, log: &Log) {
+        let own = self.of_channel(log.name()).into_iter().filter(|group| group.log.id() == log.id());
+        own.for_each(|group| group.note_truncation(log.first()));
     }
 
     /// The delayed jobs that this group has come across while it was open.
