@@ -180,7 +180,8 @@ pub enum AppendError {
     /// The channel has reached its size limit. Try again when its oldest records were removed.
     #[error(
         "the channel has reached its size limit of {}: the record was refused; raise it with `netchan set NAME --ceiling SIZE`, or have \
-         the oldest records deleted with `netchan set NAME --when-full trim-oldest` (a queue deletes only finished jobs)",
+         the oldest records deleted with `netchan set NAME --when-full trim-oldest` (a queue keeps all jobs from its first \
+         unfinished one on, also if that is only delayed: see `netchan info NAME`)",
         in_units(*.bytes)
     )]
     AtCeiling {

@@ -219,6 +219,11 @@ async fn described(
         let line = groups::line(group, age);
         ("group", format!("{}: {line}", group.key.cursor))
     }));
+    let kept = groups
+        .iter()
+        .filter(|_| options.retention.is_queue())
+        .find_map(|group| groups::kept_by_delay(group, info.next));
+    rows.extend(kept.map(|kept| ("held", kept)));
     rows.extend(bucket.map(|bucket| ("bucket", bucket::line(bucket))));
     Ok(fields(rows))
 }

@@ -1,6 +1,6 @@
 //! Groups of workers in the output of `netchan info` and `top`.
 
-use netchan::{Error, ErrorKind, GroupInfo, Node, Timestamp};
+use netchan::{Error, ErrorKind, GroupInfo, Node, Offset, QueueInfo, Timestamp};
 use netchan_formats::time;
 use serde_json::{Value, json};
 
@@ -10,19 +10,20 @@ use crate::terminal::units::counted;
 ///
 /// # Errors
 /// The node cannot be asked.
-pub(super) async fn groups(node: &Node, place: &str) -> Result<Vec<GroupInfo>, Error> {
-    match node.groups(place).await {
+pub(super) async fn groups(node: &Node, place: &str) -> Result<Vec<QueueInfo>, Error> {
+    match node.queues(place).await {
         Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
         groups => groups,
     }
 }
 
-pub(super) fn json(group: &GroupInfo) -> Value {
+pub(super) fn json(group: &QueueInfo) -> Value {
     json!({
         "group": group.key.cursor.as_str(),
         "workers": group.workers,
         "open": group.open,
         "waiting": group.waiting,
+        "delayed": group.delayed,
         "done": group.done,
         "failed": group.failed,
         "position": group.position.0,
@@ -31,14 +32,28 @@ pub(super) fn json(group: &GroupInfo) -> Value {
 }
 
 /// The numbers of a group in one line. `age` writes the time since a moment.
-pub(super) fn line(group: &GroupInfo, age: impl FnOnce(Timestamp) -> String) -> String {
-    let GroupInfo { workers, open, waiting, done, failed, .. } = group;
+pub(super) fn line(group: &QueueInfo, age: impl FnOnce(Timestamp) -> String) -> String {
+    let GroupInfo { workers, open, waiting, done, failed, .. } = &group.group;
+    let delayed = if group.delayed > 0 { format!(", {} delayed", group.delayed) } else { String::new() };
     let oldest = oldest(group).map_or_else(String::new, |time| format!(", the oldest for {}", age(time)));
     let workers = counted(*workers, "worker");
-    format!("{workers}, {open} open, {waiting} waiting{oldest}, {done} done, {failed} failed")
+    format!("{workers}, {open} open, {waiting} waiting{oldest}{delayed}, {done} done, {failed} failed")
+}
+
+/// Says so if delayed jobs keep finished ones on the disk of a queue that has this `end`.
+pub(super) fn kept_by_delay(group: &QueueInfo, end: Offset) -> Option<String> {
+    let finished =
+        end.0.saturating_sub(group.position.0).saturating_sub(group.open + group.waiting + group.delayed);
+    (group.delayed > 0 && finished > 0).then(|| {
+        format!(
+            "{} on the disk, since offset {} is not finished: give jobs with long delays a queue of their own",
+            counted(finished, "finished job"),
+            group.position
+        )
+    })
 }
 
 /// The time of the oldest job that is not done.
-fn oldest(group: &GroupInfo) -> Option<Timestamp> {
+fn oldest(group: &QueueInfo) -> Option<Timestamp> {
     (group.oldest != Timestamp::MIN && group.open + group.waiting > 0).then_some(group.oldest)
 }

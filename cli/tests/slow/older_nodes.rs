@@ -15,7 +15,7 @@ fn pass_on(mut from: &TcpStream, mut to: &TcpStream) -> io::Result<()> {
         let mut bytes = [0; FRAME_HEADER_LEN];
         from.read_exact(&mut bytes)?;
         let mut header = FrameHeader::decode(&bytes).unwrap();
-        if [FrameType::GROUPS, FrameType::MEMBERS].contains(&header.kind) {
+        if [FrameType::GROUPS, FrameType::QUEUES, FrameType::MEMBERS].contains(&header.kind) {
             header.kind = FrameType(0x7e);
         }
         to.write_all(&header.encode())?;

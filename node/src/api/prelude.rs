@@ -11,7 +11,8 @@ pub use netchan_proto::rfc3339::InvalidTimestamp;
 pub use netchan_proto::types::{InvalidContent, InvalidIdentity, InvalidName, InvalidPosition};
 pub use netchan_proto::wire::{
     Before, Counter, CounterKind, CounterUnit, Counters, CursorInfo, CursorKey, Description, GapReason,
-    GroupInfo, MemberInfo, MemberState, NodeStatus, Note, NoteTooLong, ReaderInfo, ReaderKind, ReadersReply,
+    GroupInfo, MemberInfo, MemberState, NodeStatus, Note, NoteTooLong, QueueInfo, ReaderInfo, ReaderKind,
+    ReadersReply,
 };
 pub use netchan_proto::{
     AsRecord, ChannelName, Compression, Content, CursorName, Digest, Durability, Epoch, Filter, FilterError,

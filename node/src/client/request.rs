@@ -179,7 +179,7 @@ impl Client for PendingRequest {
 /// Returns true if the request can safely be carried out twice.
 pub(crate) fn only_reads(request: &Request) -> bool {
     use Request::{
-        Bucket, Cursors, Deletions, Describe, Groups, List, Lookup, Members, Readers, Stat, Status,
+        Bucket, Cursors, Deletions, Describe, Groups, List, Lookup, Members, Queues, Readers, Stat, Status,
     };
     matches!(
         request,
@@ -191,6 +191,7 @@ pub(crate) fn only_reads(request: &Request) -> bool {
             | List(_)
             | Lookup(_)
             | Members(_)
+            | Queues(_)
             | Readers(_)
             | Stat(_)
             | Status
@@ -240,6 +241,12 @@ pub(crate) fn next_page(request: &Request, reply: &Reply, items: &mut usize) -> 
             let after = page.groups.last().map(|info| info.key.clone());
             let goes_on = page.more && is_new;
             goes_on.then(|| Request::Groups(Cursors { channel: asked.channel.clone(), after }))
+        }
+        (Request::Queues(asked), Reply::Queues(page)) => {
+            let is_new = page.queues.first().is_some_and(|info| Some(&info.key) > asked.after.as_ref());
+            let after = page.queues.last().map(|info| info.key.clone());
+            let goes_on = page.more && is_new;
+            goes_on.then(|| Request::Queues(Cursors { channel: asked.channel.clone(), after }))
         }
         (Request::Deletions(asked), Reply::Deletions(page)) => {
             let goes_on = page.more && Some(page.next) > asked.after;

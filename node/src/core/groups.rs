@@ -5,6 +5,8 @@
 
 mod call_memory;
 mod callers;
+mod delays;
+mod lists;
 mod registry;
 
 use std::collections::BTreeMap;
@@ -13,7 +15,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{Answer, Assigned, Dead, Group, GroupCounts, UNSTORED, WorkerId, WorkerOptions};
+use netchan_proto::groups::{Answer, Assigned, Dead, Group, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{Instant, Offset, Record, RecordRef, Timestamp};
@@ -77,11 +79,6 @@ pub(crate) enum GroupEnd {
     Moved,
     /// The log has failed, or the group could not be stored.
     Failed,
-}
-
-/// The first record that is not done, the end of what was looked at, and the numbers of a group.
-fn look(group: &Group) -> (Offset, Offset, GroupCounts) {
-    (group.position(), group.next(), group.counts())
 }
 
 impl JobGroup {
@@ -536,10 +533,6 @@ impl JobGroup {
     /// Whether a job has failed too often, and is to be stored elsewhere now.
     pub(crate) fn has_dead(&self, now: Instant) -> bool {
         self.bury_from().is_some_and(|from| from <= now)
-    }
-
-    fn look(&self) -> (Offset, Offset, GroupCounts) {
-        look(&lock(&self.state).group)
     }
 
     /// The end of what was handed out, or looked at.

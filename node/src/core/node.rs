@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use netchan_proto::limits::{MAX_READERS, MAX_WINDOW, PEER_TIMEOUT, PING_INTERVAL};
 use netchan_proto::wire::{
-    Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, Readers, ReadersReply,
+    Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, QueuesReply, Readers,
+    ReadersReply,
 };
 use netchan_proto::{
     ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Settings,
@@ -251,6 +252,10 @@ impl NodeCore {
     /// [`ErrorKind::Config`] for a node without a store.
     pub fn list_groups(&self, asked: &Cursors) -> Result<GroupsReply, Error> {
         Ok(self.groups().list(self.store().ok_or_else(no_store)?, asked))
+    }
+
+    pub(crate) fn list_queues(&self, asked: &Cursors) -> Result<QueuesReply, Error> {
+        Ok(self.groups().list_queues(self.store().ok_or_else(no_store)?, asked, self.clock()))
     }
 
     /// All cursors of its channels.

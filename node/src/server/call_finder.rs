@@ -12,9 +12,10 @@ use netchan_proto::{Offset, Record, Timestamp};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
-use super::outcomes::{DEAD, REASON, RESULTS, job_of, name_beside};
+use super::outcomes::{DEAD, RESULTS, job_of, name_beside};
 use crate::core::groups::{JobGroup, size_of};
 use crate::core::job_records::LogPart;
+use crate::core::job_records::REASON;
 use crate::core::node::NodeCore;
 
 /// How much earlier than its job a result can be by the node's clock, which may have been set back.

@@ -2,12 +2,13 @@
 
 use netchan_proto::filter::is_json;
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Settings, Timestamp};
+use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Settings};
 use netchan_store::{AppendError, Log, LogOptions, Retention};
 
 use super::error_frame::error_frame;
 use crate::core::channels::settings;
 use crate::core::groups::JobGroup;
+use crate::core::job_records::JOB;
 use crate::core::node::NodeCore;
 use crate::core::options::merge;
 use crate::error::Error;
@@ -17,15 +18,10 @@ pub(super) const RESULTS: &str = "results";
 /// The jobs that have failed too often.
 pub(super) const DEAD: &str = "dead";
 
-/// The header with the job's offset.
-const JOB: &str = "job";
 /// The header with the job's partition, if the channel has partitions.
 const PARTITION: &str = "partition";
 /// The header with the group, unless that is the usual one.
 const GROUP: &str = "group";
-/// The headers of a job that has failed too often.
-pub(super) const REASON: &str = "reason";
-pub(super) const ATTEMPTS: &str = "attempts";
 
 /// The headers that say which job a record is about.
 pub(super) fn labels(group: &JobGroup, job: Offset) -> Vec<(&'static str, String)> {
@@ -40,13 +36,6 @@ pub(super) fn job_of(group: &JobGroup, record: &Record) -> Option<Offset> {
     let partition = text(PARTITION).and_then(|number| number.parse().ok());
     let is_own = partition == group.log().name().partition() && text(GROUP) == group.name();
     text(JOB)?.parse().ok().map(Offset).filter(|_| is_own)
-}
-
-/// The time at which a job is due, if it has a delay. A dead job has had its delay.
-pub(super) fn due(record: &Record) -> Option<Timestamp> {
-    let delay = i64::try_from(record.headers().delay()?.as_nanos()).unwrap_or(i64::MAX);
-    let is_dead = [JOB, ATTEMPTS, REASON].iter().all(|name| record.headers().get(name).is_some());
-    (!is_dead).then(|| record.timestamp.plus_nanos(delay))
 }
 
 /// `record` with these headers before its own, which are left out if there is no room for both.

@@ -9,7 +9,7 @@ use netchan_proto::limits::{MAX_CURSORS, MAX_LIST, MAX_READERS};
 use netchan_proto::members::Undelivered;
 use netchan_proto::wire::{
     Counters, CursorInfo, Cursors, CursorsReply, Done, ErrorFrame, GroupInfo, GroupsReply, ListReply,
-    NodeStatus, ReaderInfo, Readers, ReadersReply, Reply, Request, StreamId,
+    NodeStatus, QueueInfo, QueuesReply, ReaderInfo, Readers, ReadersReply, Reply, Request, StreamId,
 };
 use netchan_proto::{ChannelName, ErrorCode, Permissions, Rights};
 
@@ -163,6 +163,20 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
                 },
             );
             Reply::Groups(GroupsReply { more, groups })
+        }
+        Request::Queues(Cursors { channel, after }) => {
+            store()?;
+            let (queues, more) = visible::page(
+                MAX_CURSORS,
+                |queue: &QueueInfo| reads(&queue.key.channel),
+                |last| {
+                    let after = last.map(|last| last.key.clone()).or(after.clone());
+                    let page =
+                        node.list_queues(&Cursors { channel: channel.clone(), after }).unwrap_or_default();
+                    (page.queues, page.more)
+                },
+            );
+            Reply::Queues(QueuesReply::new(more, queues))
         }
         Request::Members(asked) => Reply::Members(node.members(&asked)?),
         Request::Datagrams(carried) => {

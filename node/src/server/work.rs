@@ -12,8 +12,9 @@ use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record, Timestamp};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
-use super::outcomes::{ATTEMPTS, DEAD, REASON, RESULTS, append, beside, due, labels, with_labels};
+use super::outcomes::{DEAD, RESULTS, append, beside, labels, with_labels};
 use crate::core::groups::JobGroup;
+use crate::core::job_records::{ATTEMPTS, REASON, due};
 use crate::core::node::NodeCore;
 
 /// Encoded jobs after which the worker gets no more this time, in bytes.

@@ -60,6 +60,7 @@ impl RateLimit {
             Reply::List(page) => page.more,
             Reply::Cursors(page) => page.more,
             Reply::Groups(page) => page.more,
+            Reply::Queues(page) => page.more,
             Reply::Deletions(page) => {
                 // A receiver asks again and commits for each deletion, however fast they come.
                 self.add_ends(page.deletions.len());

@@ -39,6 +39,12 @@ impl Group {
         record < self.next() && self.open.get(record.0).is_none()
     }
 
+    /// The records before [`next`](Self::next) that are not finished, in ascending order.
+    #[doc(hidden)]
+    pub fn unfinished(&self) -> impl Iterator<Item = Range<u64>> {
+        self.open.runs().map(|(range, _)| range)
+    }
+
     /// By key: the next record whose key [`add`](Self::add) needs, if there is room for more.
     #[must_use]
     pub fn wants_keys(&self) -> Option<Offset> {

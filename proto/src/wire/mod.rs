@@ -79,7 +79,7 @@ pub use stream::{End, Gap, GapReason, Open, Opened, Progress, Range, Seek, Seeke
 pub use table::{Access, Message, Reply, Request};
 pub use token_rights::TokenRights;
 pub use watch::{Watch, Watched, WatchedChannel};
-pub use work::{Assign, Call, GroupInfo, GroupsReply, Work};
+pub use work::{Assign, Call, GroupInfo, GroupsReply, QueueInfo, QueuesReply, Work};
 
 #[doc(hidden)]
 #[deprecated(note = "use `SettingsChange`")]

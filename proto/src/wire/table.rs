@@ -25,7 +25,7 @@ use super::serves::Serves;
 use super::status::{NodeStatus, Readers, ReadersReply};
 use super::stream::{End, Gap, Open, Opened, Progress, Range, Seek, Seeked, Truncated};
 use super::watch::{Watch, Watched};
-use super::work::{Call, GroupsReply, Work};
+use super::work::{Call, GroupsReply, QueuesReply, Work};
 use crate::batch::digest::Digest;
 use crate::bucket::BucketStatus;
 use crate::error_code::ErrorCode;
@@ -371,6 +371,8 @@ frames! {
         0x4F DELETIONS_REPLY Deletions(DeletionsReply);
         /// A page of records that were found by their keys.
         0x0F LOOKUP_REPLY Lookup(LookupReply);
+        /// A page of groups with their delayed jobs.
+        0x0D QUEUES_REPLY Queues(QueuesReply);
     }
     requests {
         /// Creates a channel.
@@ -421,5 +423,7 @@ frames! {
         0x1E PATTERN_CURSOR PatternCursor(PatternCursor) => DONE, NONE, CURSORS;
         /// Returns records by their keys.
         0x0E LOOKUP Lookup(Lookup) of |it| Some(&it.name) => LOOKUP_REPLY, NONE, READ;
+        /// Lists groups with their delayed jobs, and queues that have no group yet.
+        0x0C QUEUES Queues(Cursors) of |it| it.channel.as_ref() => QUEUES_REPLY, NONE, READ;
     }
 }

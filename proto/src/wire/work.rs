@@ -2,6 +2,7 @@
 //!
 //! What both sides then send each other is in [`crate::groups::message`].
 
+use std::ops::Deref;
 use std::time::Duration;
 
 use nom::number::complete::{le_u8, le_u16, le_u32, le_u64};
@@ -201,28 +202,107 @@ pub struct GroupsReply {
 
 impl GroupsReply {
     pub(super) fn parse(input: &[u8]) -> Parsed<'_, GroupsReply> {
-        let (input, more) = flag(input, "more")?;
-        let (mut input, count) = le_u16(input)?;
-        let count = usize::from(count);
-        if count > MAX_CURSORS || (more && count == 0) {
-            return invalid("count");
-        }
-        let mut groups: Vec<GroupInfo> = Vec::with_capacity(count.min(input.len() / GroupInfo::MIN_LEN));
-        for _ in 0..count {
-            let info;
-            (input, info) = GroupInfo::parse(input)?;
-            if groups.last().is_some_and(|before| before.key >= info.key) {
-                return invalid("order");
-            }
-            groups.push(info);
-        }
+        let (input, (more, groups)) = parse_page(input, GroupInfo::parse, |group| &group.key)?;
         Ok((input, GroupsReply { more, groups }))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
-        let groups = &self.groups[..self.groups.len().min(MAX_CURSORS)];
-        out.u8((self.more || groups.len() < self.groups.len()).into());
-        out.u16(u16::try_from(groups.len()).unwrap_or(u16::MAX));
-        groups.iter().for_each(|info| info.put(out));
+        put_page(self.more, &self.groups, GroupInfo::put, out);
     }
+}
+
+/// The jobs of a group, with those that are due later counted apart. It dereferences to the [`GroupInfo`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueInfo {
+    /// Here `waiting` has only the jobs that are due, and `oldest` is the time since which the first of those or of the open ones is due.
+    pub group: GroupInfo,
+    /// Jobs whose delay is not over.
+    pub delayed: u64,
+}
+
+impl QueueInfo {
+    /// Makes one of its parts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(group: GroupInfo, delayed: u64) -> QueueInfo {
+        QueueInfo { group, delayed }
+    }
+
+    fn parse(input: &[u8]) -> Parsed<'_, QueueInfo> {
+        let (input, group) = GroupInfo::parse(input)?;
+        let (input, delayed) = le_u64(input)?;
+        Ok((input, QueueInfo { group, delayed }))
+    }
+
+    fn put(&self, out: &mut Vec<u8>) {
+        self.group.put(out);
+        out.u64(self.delayed);
+    }
+}
+
+impl Deref for QueueInfo {
+    type Target = GroupInfo;
+
+    fn deref(&self) -> &GroupInfo {
+        &self.group
+    }
+}
+
+/// QUEUES_REPLY: a page of groups with their delayed jobs, ordered by channel and name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueuesReply {
+    /// Whether there are more after these.
+    pub more: bool,
+    /// At most 24 in ascending order. Further ones are not sent.
+    pub queues: Vec<QueueInfo>,
+}
+
+impl QueuesReply {
+    /// Makes one of its parts.
+    #[must_use]
+    pub fn new(more: bool, queues: Vec<QueueInfo>) -> QueuesReply {
+        QueuesReply { more, queues }
+    }
+
+    pub(super) fn parse(input: &[u8]) -> Parsed<'_, QueuesReply> {
+        let (input, (more, queues)) = parse_page(input, QueueInfo::parse, |queue| &queue.group.key)?;
+        Ok((input, QueuesReply { more, queues }))
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        put_page(self.more, &self.queues, QueueInfo::put, out);
+    }
+}
+
+/// Parses whether more follow, and the groups of a page.
+fn parse_page<T>(
+    input: &[u8],
+    parse: fn(&[u8]) -> Parsed<'_, T>,
+    key: fn(&T) -> &CursorKey,
+) -> Parsed<'_, (bool, Vec<T>)> {
+    let (input, more) = flag(input, "more")?;
+    let (mut input, count) = le_u16(input)?;
+    let count = usize::from(count);
+    if count > MAX_CURSORS || (more && count == 0) {
+        return invalid("count");
+    }
+    let mut groups: Vec<T> = Vec::with_capacity(count.min(input.len() / GroupInfo::MIN_LEN));
+    for _ in 0..count {
+        let group;
+        (input, group) = parse(input)?;
+        if groups.last().is_some_and(|before| key(before) >= key(&group)) {
+            return invalid("order");
+        }
+        groups.push(group);
+    }
+    Ok((input, (more, groups)))
+}
+
+fn put_page<T>(more: bool, all: &[T], put: fn(&T, &mut Vec<u8>), out: &mut Vec<u8>) {
+    let groups = &all[..all.len().min(MAX_CURSORS)];
+    out.u8((more || groups.len() < all.len()).into());
+    out.u16(u16::try_from(groups.len()).unwrap_or(u16::MAX));
+    groups.iter().for_each(|group| put(group, out));
 }

@@ -16,6 +16,10 @@ pub struct Lag {
 }
 
 impl Log {
+    pub(crate) fn retention(&self) -> netchan_proto::Retention {
+        locked(&self.0.state).retention
+    }
+
     /// How far a reader that continues at `from` is behind. May read the lengths of closed segments, but no batch.
     pub fn lag(&self, from: Offset) -> Lag {
         let (time, segments, visible_pos) = {
@@ -33,6 +37,13 @@ impl Log {
         let closed = self.0.bytes_of(&segments[..segments.len() - 1]);
         let sent = time.or(near).map(|time| locked(&self.0.state).queue.times.sent_at(time));
         Lag { time: sent, bytes: (closed + visible_pos).saturating_sub(at.pos) }
+    }
+
+    /// When the record with this time was sent, by the clock as it is set now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sent_at(&self, time: Timestamp) -> Timestamp {
+        locked(&self.0.state).queue.times.sent_at(time)
     }
 }
 

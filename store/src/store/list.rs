@@ -83,6 +83,38 @@ impl Store {
         }
     }
 
+    /// The names of up to `limit` queues after `after`, for which `matches` returns true. Opens no log. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn queues(
+        &self,
+        after: Option<&ChannelName>,
+        limit: usize,
+        matches: impl Fn(&ChannelName) -> bool,
+    ) -> Vec<ChannelName> {
+        let next = |after: Option<&ChannelName>| {
+            let channels = locked(&self.0.channels);
+            let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+            channels
+                .by_name
+                .range::<ChannelName, _>((start, Bound::Unbounded))
+                .next()
+                .map(|(name, _)| name.clone())
+        };
+        let all = std::iter::successors(next(after), |name| next(Some(name)));
+        all.filter(|name| self.is_queue(name) && matches(name)).take(limit).collect()
+    }
+
+    /// Returns true if the channel exists and is a queue. Opens no log. Blocks on the disk.
+    #[doc(hidden)]
+    pub fn is_queue(&self, name: &ChannelName) -> bool {
+        let Some(channel) = self.channel(name) else { return false };
+        let mut slot = locked(&channel.slot);
+        if !slot.is_listed(&channel) || slot.read_meta(&*self.0.env.disk).is_err() {
+            return false;
+        }
+        slot.log.as_ref().map_or(slot.meta.options.retention, Log::retention).is_queue()
+    }
+
     /// The ID and name of each log, in the order of names. Never blocks.
     #[doc(hidden)]
     pub fn names(&self) -> Vec<(LogId, ChannelName)> {

@@ -10,4 +10,5 @@ mod maps;
 mod place;
 mod process;
 mod promises;
+mod queues;
 mod values;

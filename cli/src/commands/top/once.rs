@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{Counter, GroupInfo, ReaderKind, Timestamp};
+use netchan::{Counter, QueueInfo, ReaderKind, Timestamp};
 use netchan_formats::time;
 use serde_json::{Map, Value, json};
 use unicode_width::UnicodeWidthStr;
@@ -176,7 +176,7 @@ fn peer_text(row: &PeerRow, now: Timestamp) -> Vec<String> {
     ]
 }
 
-fn group_text(group: &GroupInfo) -> Vec<String> {
+fn group_text(group: &QueueInfo) -> Vec<String> {
     let names = [text::escaped(group.key.channel.as_str()), group.key.cursor.to_string()];
     let numbers = [group.workers, group.open, group.waiting, group.done, group.failed];
     names.into_iter().chain(numbers.map(|number| number.to_string())).collect()
@@ -252,7 +252,7 @@ fn as_json(model: &Model, node: &NodeRow) -> Value {
             "bytes_per_second": row.bytes,
         })
     };
-    let group = |group: &GroupInfo| {
+    let group = |group: &QueueInfo| {
         let mut value = groups::json(group);
         value["channel"] = json!(group.key.channel.as_str());
         value

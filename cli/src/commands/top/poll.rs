@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use netchan::{Error, ErrorKind, GroupInfo, Node, unless_silent};
+use netchan::{Error, ErrorKind, Node, QueueInfo, unless_silent};
 use netchan_proto::limits::PEER_TIMEOUT;
 
 use super::sample::Sample;
@@ -129,9 +129,9 @@ impl Poller {
         Ok(Sample { taken: self.now(), node, bucket, channels, peers: readers.readers, groups, cursors })
     }
 
-    async fn groups(&self) -> Result<Vec<GroupInfo>, Error> {
+    async fn groups(&self) -> Result<Vec<QueueInfo>, Error> {
         if !self.is_old.load(Ordering::Relaxed) {
-            match self.node.groups(&self.address).await {
+            match self.node.queues(&self.address).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
                     self.is_old.store(true, Ordering::Relaxed)
                 }

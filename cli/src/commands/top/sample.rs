@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{BucketStatus, CursorInfo, GroupInfo, LogInfo, NodeStatus, ReaderInfo};
+use netchan::{BucketStatus, CursorInfo, LogInfo, NodeStatus, QueueInfo, ReaderInfo};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
@@ -15,7 +15,7 @@ pub(crate) struct Sample {
     /// In the order in which they connected.
     pub(crate) peers: Vec<ReaderInfo>,
     /// Sorted by channel and name.
-    pub(crate) groups: Vec<GroupInfo>,
+    pub(crate) groups: Vec<QueueInfo>,
     /// Without those of groups.
     pub(crate) cursors: Vec<CursorInfo>,
 }

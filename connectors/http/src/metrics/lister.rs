@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan::{Error, GroupInfo, LogInfo, Node};
+use netchan::{Error, LogInfo, Node, QueueInfo};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -32,9 +32,9 @@ impl Lister {
     }
 
     /// All groups, or none if that takes long.
-    pub(super) async fn groups(&self, node: &Node) -> Result<Vec<GroupInfo>, Error> {
+    pub(super) async fn groups(&self, node: &Node) -> Result<Vec<QueueInfo>, Error> {
         let asked = node.clone();
-        if_quick(&self.groups, async move { asked.own_groups().await }).await.unwrap_or(Ok(Vec::new()))
+        if_quick(&self.groups, async move { asked.queues("").await }).await.unwrap_or(Ok(Vec::new()))
     }
 }
 

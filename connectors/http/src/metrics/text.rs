@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use netchan::{ChannelName, CursorInfo, Error, GroupInfo, LogInfo, MemberInfo, Node, Timestamp};
+use netchan::{ChannelName, CursorInfo, Error, LogInfo, MemberInfo, Node, QueueInfo, Timestamp};
 use netchan_proto::wire::{Counter, CounterKind, CounterUnit, NodeStatus, ReaderKind, ReadersReply};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric, NoLabelSet, text};
@@ -31,7 +31,7 @@ pub(super) struct Snapshot {
     channels: Vec<Channel>,
     /// The number of other channels.
     omitted: usize,
-    groups: Vec<GroupInfo>,
+    groups: Vec<QueueInfo>,
     /// Empty if the node is no member.
     members: Vec<MemberInfo>,
 }
@@ -239,7 +239,7 @@ impl Snapshot {
         encoder: &mut DescriptorEncoder<'_>,
         (name, unit, help): (&str, Option<Unit>, &str),
         kind: MetricType,
-        metric: impl Fn(&GroupInfo) -> Option<M>,
+        metric: impl Fn(&QueueInfo) -> Option<M>,
     ) -> fmt::Result {
         let mut family = encoder.encode_descriptor(name, help, unit.as_ref(), kind)?;
         for group in &self.groups {
@@ -257,13 +257,16 @@ impl Snapshot {
         self.each_group(encoder, what, gauge, |group| Some(ConstGauge::new(group.workers)))?;
         let what = ("group_open", None, "Jobs that workers of the group have.");
         self.each_group(encoder, what, gauge, |group| Some(ConstGauge::new(group.open)))?;
-        let what = ("group_waiting", None, "Jobs that no worker of the group has, and that are not done.");
+        let what = ("group_waiting", None, "Jobs that are due, and that no worker of the group has.");
         self.each_group(encoder, what, gauge, |group| Some(ConstGauge::new(group.waiting)))?;
+        let what = ("group_delayed", None, "Jobs whose delay is not over.");
+        self.each_group(encoder, what, gauge, |group| Some(ConstGauge::new(group.delayed)))?;
         let what = ("group_done", None, "Jobs that are done, since the group began.");
         self.each_group(encoder, what, counter, |group| Some(ConstCounter::new(group.done)))?;
         let what = ("group_failed", None, "Jobs that have failed too often, since the group began.");
         self.each_group(encoder, what, counter, |group| Some(ConstCounter::new(group.failed)))?;
-        let what = ("group_oldest", Some(Unit::Seconds), "Age of the oldest job that is not done.");
+        let what =
+            ("group_oldest", Some(Unit::Seconds), "Time since which the oldest job that is not done is due.");
         self.each_group(encoder, what, gauge, |group| {
             let is_known = group.oldest != Timestamp::MIN && group.open + group.waiting > 0;
             is_known.then(|| ConstGauge::new(self.status.now.since(group.oldest).as_secs_f64()))

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use netchan::{
-    BucketStatus, ChannelName, Counter, CursorInfo, Error, GroupInfo, LogInfo, MemberInfo, Node, NodeStatus,
-    Permissions, ReaderInfo, ReaderKind, Rights, Timestamp,
+    BucketStatus, ChannelName, Counter, CursorInfo, Error, LogInfo, MemberInfo, Node, NodeStatus,
+    Permissions, QueueInfo, ReaderInfo, ReaderKind, Rights, Timestamp,
 };
 use netchan_formats::time::rfc3339;
 use serde_json::{Value, json};
@@ -86,7 +86,7 @@ struct Snapshot {
     /// The ids of the readers that are workers, in order.
     workers: Vec<u64>,
     cursors: Vec<CursorInfo>,
-    groups: Vec<GroupInfo>,
+    groups: Vec<QueueInfo>,
 }
 
 impl Snapshot {
@@ -109,7 +109,7 @@ impl Snapshot {
             readers: node.readers("").await?.readers,
             workers: node.gateway().map(|gateway| gateway.workers()).unwrap_or_default(),
             cursors: node.cursors("").await?,
-            groups: node.groups("").await?,
+            groups: node.queues("").await?,
         })
     }
 
@@ -223,13 +223,14 @@ fn channel(info: &LogInfo) -> Value {
     })
 }
 
-fn group(group: &GroupInfo) -> Value {
+fn group(group: &QueueInfo) -> Value {
     json!({
         "channel": group.key.channel.as_str(),
         "name": group.key.cursor.as_str(),
         "workers": group.workers,
         "open": group.open,
         "waiting": group.waiting,
+        "delayed": group.delayed,
         "done": group.done,
         "failed": group.failed,
         "oldest": time(group.oldest).filter(|_| group.open > 0 || group.waiting > 0),

@@ -90,9 +90,10 @@ function consumers({ groups, cursors, readers, now }) {
  * @param {Group} group
  * @param {string} now
  */
-function groupState({ workers, open, waiting, done, oldest }, now) {
+function groupState({ workers, open, waiting, delayed, done, oldest }, now) {
   return [
     `${plural(workers, "worker")} · ${count(open)} open · ${count(waiting)} waiting · ${count(done)} done`,
+    delayed > 0 && ` · ${count(delayed)} delayed`,
     oldest && ` · oldest sent ${ago(oldest, now)}`,
   ];
 }

@@ -77,6 +77,7 @@ interface Group {
   workers: number;
   open: number;
   waiting: number;
+  delayed: number;
   done: number;
   failed: number;
   oldest: string | null;

@@ -1,14 +1,50 @@
-//! The groups of a node's own channels.
+//! The depths of queues, and the groups of a node's own channels.
+
+use std::sync::Arc;
 
 use netchan_proto::ChannelName;
-use netchan_proto::wire::{Cursors, GroupInfo};
+use netchan_proto::wire::{Cursors, GroupInfo, QueueInfo, Reply, Request};
 
 use crate::api::Node;
 use crate::api::time_limit::RunInTime;
 use crate::driver::Runtime;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
+use crate::target::parse_channels;
 
 impl<Rt: Runtime> Node<Rt> {
+    /// Lists how much work there is, as an autoscaler needs it. `place` is as for [`groups`](Self::groups).
+    ///
+    /// Unlike that, it counts delayed jobs apart, leaves deleted ones out, and has the group `workers` for a queue that has none yet. The node reads
+    /// each waiting job once to find its delay, up to 64 MiB for a call, and counts the others as due. So does a node of version 0.1.1 with all.
+    ///
+    /// # Errors
+    /// Fails if `place` is invalid or its node cannot be reached.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn queues(&self, place: impl AsRef<str>) -> Rt::Output<Result<Vec<QueueInfo>, Error>> {
+        let (runtime, place) = (Arc::clone(&self.0), parse_channels(place.as_ref()));
+        Rt::try_run(async move {
+            let (remote, channel) = place?;
+            let asked = Cursors { channel, after: None };
+            let pages =
+                match Arc::clone(&runtime).request(Request::Queues(asked.clone()), remote.clone()).await {
+                    Err(error) if error.kind() == ErrorKind::Unsupported => {
+                        runtime.request(Request::Groups(asked), remote).await
+                    }
+                    pages => pages,
+                };
+            let queues = |page| match page {
+                Reply::Queues(page) => page.queues,
+                Reply::Groups(page) => {
+                    page.groups.into_iter().map(|group| QueueInfo::new(group, 0)).collect()
+                }
+                _ => Vec::new(),
+            };
+            Ok(pages?.into_iter().flat_map(queues).collect())
+        })
+    }
+
     /// The delayed jobs that a group of this node's channel has come across since its workers began.
     #[doc(hidden)]
     #[must_use]

@@ -1,15 +1,16 @@
-//! Opens and lists the groups of a node.
+//! Opens the groups of a node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use netchan_proto::groups::{Group, GroupCounts, RestoredAt};
-use netchan_proto::limits::{MAX_CURSORS, RETURN_TIME};
-use netchan_proto::wire::{Assign, CursorKey, Cursors as ListCursors, GroupInfo, GroupsReply};
-use netchan_proto::{ChannelName, Timestamp};
+use netchan_proto::ChannelName;
+use netchan_proto::groups::{Group, RestoredAt};
+use netchan_proto::limits::RETURN_TIME;
+use netchan_proto::wire::{Assign, CursorKey};
 use netchan_store::{CursorError, Log, Store};
 
-use super::{CallMemory, Callers, GroupEnd, JobGroup, LostWorkers, State, look};
+use super::delays::Delays;
+use super::{CallMemory, Callers, GroupEnd, JobGroup, LostWorkers, State};
 use crate::core::job_records::JobRecords;
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -17,7 +18,8 @@ use crate::wake::lock;
 /// The open groups of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    open: Mutex<BTreeMap<CursorKey, Weak<JobGroup>>>,
+    pub(super) open: Mutex<BTreeMap<CursorKey, Weak<JobGroup>>>,
+    pub(super) delays: Mutex<BTreeMap<CursorKey, Delays>>,
     lost: Arc<LostWorkers>,
     call_memory: CallMemory,
 }
@@ -120,36 +122,5 @@ impl Groups {
     pub(crate) fn fill_percent(&self) -> usize {
         let open: Vec<_> = lock(&self.open).values().filter_map(Weak::upgrade).collect();
         open.iter().map(|group| lock(&group.state).group.fill_percent()).max().unwrap_or(0)
-    }
-
-    /// A page of groups, also of those without workers. May wait for the disk.
-    pub(crate) fn list(&self, store: &Store, asked: &ListCursors) -> GroupsReply {
-        let stored = store.cursors().groups(asked.channel.as_ref(), asked.after.as_ref(), MAX_CURSORS + 1);
-        let more = stored.len() > MAX_CURSORS;
-        let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, position, state)| {
-            let log = store.open_existing(&key.channel).ok().flatten();
-            let open = lock(&self.open).get(&key).and_then(Weak::upgrade);
-            let open = open.filter(|group| log.as_ref().is_some_and(|log| log.id() == group.log.id()));
-            // All records are new to the group if the channel was deleted and created again.
-            let first = log.as_ref().filter(|log| log.id() != position.log).map(Log::first);
-            let (position, next, counts) = match (open, first) {
-                (Some(group), _) => group.look(),
-                (None, Some(first)) => (first, first, GroupCounts::default()),
-                (None, None) => Group::restore(Assign::Any, position.offset, &state, RestoredAt::default())
-                    .map_or((position.offset, position.offset, GroupCounts::default()), |group| look(&group)),
-            };
-            let end = log.as_ref().map_or(next, Log::visible);
-            GroupInfo {
-                key,
-                workers: counts.workers,
-                open: counts.held,
-                waiting: counts.waiting + end.0.saturating_sub(next.0),
-                done: counts.done,
-                failed: counts.failed,
-                position,
-                oldest: log.and_then(|log| log.lag(position).time).unwrap_or(Timestamp::MIN),
-            }
-        });
-        GroupsReply { more, groups: groups.collect() }
     }
 }

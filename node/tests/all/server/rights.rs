@@ -222,6 +222,7 @@ fn listed(reply: Reply) -> (Vec<String>, bool) {
         Reply::Cursors(list) => {
             (list.cursors.into_iter().map(|cursor| cursor.key.channel).collect(), list.more)
         }
+        Reply::Queues(list) => (list.queues.into_iter().map(|it| it.group.key.channel).collect(), list.more),
         Reply::Groups(list) => (list.groups.into_iter().map(|group| group.key.channel).collect(), list.more),
         Reply::Readers(list) => (list.readers.into_iter().map(|reader| reader.channel).collect(), list.more),
         other => panic!("{other:?}"),
@@ -268,6 +269,7 @@ fn lists_have_no_trace_of_channels_that_the_peer_may_not_read() {
     cursors.0.dedup();
     assert_eq!(cursors, (seen.clone(), false));
     assert_eq!(listed(ask(&mut some, Request::Groups(Cursors::default()))), (seen.clone(), false));
+    assert_eq!(listed(ask(&mut some, Request::Queues(Cursors::default()))), (seen.clone(), false));
     let (mut readers, _) = listed(ask(&mut some, Request::Readers(Readers::default())));
     readers.dedup();
     assert_eq!(readers, seen);

@@ -149,7 +149,7 @@ fn plain(debug: &str) -> String {
         "Roles(",
         "ErrorCode(",
     ];
-    const NAMES: [&str; 12] = [
+    const NAMES: [&str; 13] = [
         "KnownProducers { ",
         "Opened { ",
         "LogInfo { ",
@@ -157,6 +157,7 @@ fn plain(debug: &str) -> String {
         "ReaderInfo { ",
         "MemberInfo { ",
         "GroupInfo { ",
+        "QueueInfo { ",
         "CursorKey { ",
         "CursorInfo { ",
         "WatchedChannel { ",

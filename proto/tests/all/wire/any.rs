@@ -514,7 +514,16 @@ fn jobs() -> BoxedStrategy<Message> {
         })),
         prop::option::of(name())
             .prop_map(|channel| Message::Request(Request::Groups(Cursors { channel, after: None }))),
-        reply.prop_map(|value| Message::Reply(Reply::Groups(value))),
+        prop::option::of(name())
+            .prop_map(|channel| Message::Request(Request::Queues(Cursors { channel, after: None }))),
+        (reply, prop::option::of(number())).prop_map(|(page, delayed)| Message::Reply(match delayed {
+            Some(delayed) => {
+                let queues =
+                    page.groups.into_iter().map(|group| netchan_proto::wire::QueueInfo::new(group, delayed));
+                Reply::Queues(netchan_proto::wire::QueuesReply::new(page.more, queues.collect()))
+            }
+            None => Reply::Groups(page),
+        })),
     ]
     .boxed()
 }

@@ -191,6 +191,10 @@ async fn check<A: AsyncRuntime>(
     {
         imported.unwrap();
     }
+    let queues = A::future(pair.client.queues(pair.target(name)));
+    if let Some(queues) = fixture.counts.cut("Node::queues", DropAfter::random(rng), queues).await.ready() {
+        assert_eq!(queues.unwrap()[0].key, groups[0].key);
+    }
     let own = A::future(pair.server.own_groups());
     if let Some(own) = fixture.counts.cut("Node::own_groups", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|group| group.key == groups[0].key));

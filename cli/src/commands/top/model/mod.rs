@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use netchan::GroupInfo;
+use netchan::QueueInfo;
 
 use super::sample::Sample;
 
@@ -113,7 +113,7 @@ pub(crate) struct Model {
     pub(crate) node: Option<NodeRow>,
     channels: Vec<Channel>,
     peers: Vec<PeerRow>,
-    groups: Vec<GroupInfo>,
+    groups: Vec<QueueInfo>,
     /// Error of the last poll, and the time since when polls fail.
     pub(crate) trouble: Option<Notice>,
     notice: Option<Notice>,
@@ -231,7 +231,7 @@ impl Model {
     }
 
     /// The groups of workers of all channels, sorted by channel and name.
-    pub(crate) fn groups(&self) -> &[GroupInfo] {
+    pub(crate) fn groups(&self) -> &[QueueInfo] {
         &self.groups
     }
 

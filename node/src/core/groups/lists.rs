@@ -1,0 +1,140 @@
+//! Lists the groups of a node, with or without workers (spec/23-workers.md).
+
+use std::ops::Range;
+use std::sync::Weak;
+
+use netchan_proto::groups::{Group, GroupCounts, RestoredAt};
+use netchan_proto::limits::MAX_CURSORS;
+use netchan_proto::wire::{Assign, CursorKey, Cursors, GroupInfo, GroupsReply, QueueInfo, QueuesReply};
+use netchan_proto::{ChannelName, CursorName, Offset, Position, Timestamp};
+use netchan_store::{Log, Store};
+
+use super::delays::due_since;
+use super::{DEFAULT_GROUP, Groups};
+use crate::wake::lock;
+
+/// The bytes of jobs that one page of queues reads to find their delays.
+const READ_FOR_PAGE: usize = 64 << 20;
+
+/// The position and the state of a group as they are stored. A queue's first group has none before its first worker.
+type Stored = Option<(Position, Vec<u8>)>;
+
+impl Groups {
+    /// A page of groups, also of those without workers. May wait for the disk.
+    pub(crate) fn list(&self, store: &Store, asked: &Cursors) -> GroupsReply {
+        let stored = stored_groups(store, asked);
+        let more = stored.len() > MAX_CURSORS;
+        let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
+            let log = store.open_existing(&key.channel).ok().flatten();
+            let group = self.look(&key, log.as_ref(), stored, |group| info(&key, log.as_ref(), group));
+            let oldest = log.and_then(|log| log.lag(group.position).time).unwrap_or(Timestamp::MIN);
+            GroupInfo { oldest, ..group }
+        });
+        GroupsReply { more, groups: groups.collect() }
+    }
+
+    /// Like [`list`](Self::list), with the delayed jobs, and with the usual group for each queue that has none.
+    pub(crate) fn list_queues(&self, store: &Store, asked: &Cursors, now: Timestamp) -> QueuesReply {
+        let mut all = stored_groups(store, asked);
+        all.extend(first_groups(store, asked).into_iter().map(|key| (key, None)));
+        all.sort_by(|(a, _), (b, _)| a.cmp(b));
+        // A first worker may have come between the two lists.
+        all.dedup_by(|(a, _), (b, _)| a == b);
+        if asked.after.is_none() {
+            lock(&self.delays).retain(|_, delays| delays.is_used(now));
+        }
+        let (more, mut budget) = (all.len() > MAX_CURSORS, READ_FOR_PAGE);
+        let queues = all.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
+            let log = store.open_existing(&key.channel).ok().flatten();
+            let (group, unfinished) = self.look(&key, log.as_ref(), stored, |group| {
+                let unseen = log.as_ref().map(|log| group.next().0..log.visible().0);
+                (info(&key, log.as_ref(), group), group.unfinished().chain(unseen).collect())
+            });
+            match log {
+                Some(log) => self.set_apart(group, unfinished, &log, now, &mut budget),
+                None => QueueInfo::new(group, 0),
+            }
+        });
+        QueuesReply::new(more, queues.collect())
+    }
+
+    /// Takes the delayed and the deleted jobs out of those that wait.
+    fn set_apart(
+        &self,
+        mut group: GroupInfo,
+        unfinished: Vec<Range<u64>>,
+        log: &Log,
+        now: Timestamp,
+        budget: &mut usize,
+    ) -> QueueInfo {
+        let first = log.first();
+        // The lock is not held during the reading.
+        let mut delays = lock(&self.delays).remove(&group.key).unwrap_or_default();
+        delays.update(log, group.position.max(first), now, budget);
+        let deleted: u64 =
+            unfinished.iter().map(|jobs| jobs.end.min(first.0).saturating_sub(jobs.start)).sum();
+        let oldest =
+            unfinished.iter().find_map(|jobs| delays.first_due(&(jobs.start.max(first.0)..jobs.end)));
+        let delayed = delays.count();
+        lock(&self.delays).insert(group.key.clone(), delays);
+        group.waiting = group.waiting.saturating_sub(deleted + delayed);
+        group.oldest = oldest.and_then(|offset| due_since(log, offset, now)).unwrap_or(Timestamp::MIN);
+        QueueInfo::new(group, delayed)
+    }
+
+    /// Shows `look` a group as its workers have it, or else as it is stored.
+    fn look<T>(
+        &self,
+        key: &CursorKey,
+        log: Option<&Log>,
+        stored: Stored,
+        look: impl FnOnce(&Group) -> T,
+    ) -> T {
+        let open = lock(&self.open).get(key).and_then(Weak::upgrade);
+        if let Some(open) = open.filter(|group| log.is_some_and(|log| log.id() == group.log.id())) {
+            return look(&lock(&open.state).group);
+        }
+        // All records are new to the group if the channel was deleted and created again.
+        let stored = stored.filter(|(position, _)| log.is_none_or(|log| log.id() == position.log));
+        let (start, state) = stored
+            .map_or((log.map_or(Offset::ZERO, Log::first), Vec::new()), |(at, state)| (at.offset, state));
+        let restored = Group::restore(Assign::Any, start, &state, RestoredAt::default());
+        look(&restored.unwrap_or_else(|| Group::new(Assign::Any, start)))
+    }
+}
+
+/// One more than fits a page, if there are so many.
+fn stored_groups(store: &Store, asked: &Cursors) -> Vec<(CursorKey, Stored)> {
+    let stored = store.cursors().groups(asked.channel.as_ref(), asked.after.as_ref(), MAX_CURSORS + 1);
+    stored.into_iter().map(|(key, position, state)| (key, Some((position, state)))).collect()
+}
+
+/// The groups that the queues without any would get from a plain worker.
+fn first_groups(store: &Store, asked: &Cursors) -> Vec<CursorKey> {
+    let has_no_group = |name: &ChannelName| store.cursors().groups(Some(name), None, 1).is_empty();
+    let after = asked.after.as_ref().map(|key| &key.channel);
+    let names = match &asked.channel {
+        Some(name) => Vec::from_iter(
+            (after < Some(name) && store.is_queue(name) && has_no_group(name)).then(|| name.clone()),
+        ),
+        None => store.queues(after, MAX_CURSORS + 1, has_no_group),
+    };
+    let key = |channel| Some(CursorKey { channel, cursor: CursorName::new(DEFAULT_GROUP).ok()? });
+    names.into_iter().filter_map(key).collect()
+}
+
+/// The numbers of a group, without the time of its oldest job.
+fn info(key: &CursorKey, log: Option<&Log>, group: &Group) -> GroupInfo {
+    let GroupCounts { held, waiting, done, failed, workers } = group.counts();
+    let unseen = log.map_or(0, |log| log.visible().0.saturating_sub(group.next().0));
+    GroupInfo {
+        key: key.clone(),
+        workers,
+        open: held,
+        waiting: waiting + unseen,
+        done,
+        failed,
+        position: group.position(),
+        oldest: Timestamp::MIN,
+    }
+}

@@ -1,0 +1,90 @@
+//! What a queue says of itself, and what an operator may do beside its workers.
+
+use std::time::Duration;
+
+use netchan_tokio::{Before, Error, ErrorKind, NewRecord, Node, Retention, Settings, Timestamp};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The open, waiting and delayed jobs of the one group.
+async fn depth(node: &Node) -> Result<[u64; 3], Error> {
+    let [queue] = &node.queues("jobs").await?[..] else { panic!("there is not exactly one group") };
+    Ok([queue.open, queue.waiting, queue.delayed])
+}
+
+/// NC-WRK-099
+#[tokio::test]
+async fn a_queue_has_its_depth_before_and_after_a_worker_and_delayed_jobs_do_not_age_it() -> Result<(), Error>
+{
+    let node = Node::builder().in_memory().start().await?;
+    let jobs = node.sender("jobs").retention(Retention::queue()).open().await?;
+    jobs.append([NewRecord::new("reminder").delay(DAY)]).await?;
+    assert_eq!((depth(&node).await?, node.queues("").await?[0].oldest), ([0, 0, 1], Timestamp::MIN));
+    jobs.append(["one"]).await?;
+    assert_eq!(depth(&node).await?, [0, 1, 1]);
+
+    let worker = node.worker("jobs").open().await?;
+    let one = worker.next().await?.unwrap();
+    assert_eq!(depth(&node).await?, [1, 0, 1]);
+    let sent = one.timestamp;
+    one.done().await?;
+    worker.drain().await?;
+    assert_eq!((depth(&node).await?, node.queues("").await?[0].oldest), ([0, 0, 1], Timestamp::MIN));
+    jobs.append(["two"]).await?;
+    assert!(node.queues("").await?[0].oldest > sent);
+
+    node.truncate("jobs", Before::Offset(node.info("jobs").await?.next)).await?;
+    assert_eq!(depth(&node).await?, [0, 0, 0]);
+    Ok(())
+}
+
+/// NC-WRK-099
+#[tokio::test]
+async fn each_queue_is_listed_once_over_many_pages_and_no_other_channel_without_a_group() -> Result<(), Error>
+{
+    let node = Node::builder().in_memory().start().await?;
+    let names: Vec<_> = (100..200).map(|number| format!("q{number}")).collect();
+    for (index, name) in names.iter().enumerate() {
+        node.create(name, Settings::default().retention(Retention::queue())).await?;
+        node.create(format!("{name}-plain"), Settings::default()).await?;
+        if index % 3 == 0 {
+            assert!(node.worker(name).group("own").follow(false).open().await?.next().await?.is_none());
+        }
+    }
+    assert_eq!(
+        Vec::from_iter(node.queues("").await?.iter().map(|queue| queue.key.channel.to_string())),
+        names
+    );
+    Ok(())
+}
+
+/// NC-WRK-028
+#[tokio::test]
+async fn a_worker_does_not_wait_for_a_delayed_job_that_is_truncated() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    node.sender("jobs")
+        .open()
+        .await?
+        .append([NewRecord::new("reminder").delay(DAY), NewRecord::new("now")])
+        .await?;
+    let worker = node.worker("jobs").follow(false).open().await?;
+    worker.next().await?.unwrap().done().await?;
+    node.truncate("jobs", Before::Offset(node.info("jobs").await?.next)).await?;
+    assert!(matches!(worker.next().await.unwrap_err().kind(), ErrorKind::Gap { .. }));
+    assert!(worker.next().await?.is_none());
+    Ok(())
+}
+
+/// NC-WRK-040
+#[tokio::test]
+async fn results_of_text_do_not_claim_to_be_json() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    node.sender("jobs").json::<u64>().open().await?.append([1, 2]).await?;
+    let worker = node.worker("jobs").open().await?;
+    for (result, content) in [("sent", None), ("7", Some("json".to_owned()))] {
+        worker.next().await?.unwrap().done_with(result).await?;
+        assert_eq!(node.settings("jobs.results").await?.content.map(|it| it.to_string()), content);
+        node.delete("jobs.results").await?;
+    }
+    Ok(())
+}
