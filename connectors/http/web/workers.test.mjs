@@ -51,7 +51,16 @@ test("the workers of the manual do its jobs", async () => {
   expect(await run(sh[1])).toContain('"status":"ok"');
   await run("netchan seal mails && node example.mjs");
   const results = await run("netchan recv mails.results --from earliest --no-follow");
-  expect(lines(results)).toEqual(["sent to ann", "sent to bob", "sent to eve"]);
+  expect(lines(results).sort()).toEqual(["sent to ann", "sent to bob", "sent to eve"]);
+});
+
+test("dead jobs are put back as the manual says, each once", async () => {
+  const { run } = await manual("docs/workers.md");
+  const [putBack] = (await readFile(path("docs/workers.md"), "utf8")).match(/netchan copy NAME.dead NAME[^`]*/);
+  const work = (command) => `netchan work NAME --no-follow --retries 0 -- ${command} || true`;
+  await run("netchan create NAME --queue; echo ann | netchan send NAME");
+  await run([work("false"), putBack, work("false"), putBack, putBack, work("cat")].join("\n"));
+  expect(await run("netchan recv NAME.results --from earliest --no-follow")).toBe("ann\n");
 });
 
 test("the manual writes a whole record, and commits a cursor only after a complete read", async () => {
