@@ -17,13 +17,11 @@
 //! | `settings`, `kinds` | the settings of channels; the columns |
 //! | `world` | a node with one channel, beside its model |
 //! | `uses` | the rows, and how to add one |
-//! | `known` | the cells that are known to be wrong |
 //! | `table`, `seeds` | the tests |
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod kinds;
-mod known;
 mod model;
 #[path = "../all/program.rs"]
 mod program;

@@ -4,8 +4,8 @@ use crate::kinds::Kind;
 use crate::program::Random;
 use crate::settings::Source;
 use crate::table::{in_threads, lacks_tools, stored_mark};
+use crate::uses;
 use crate::world::{End, World};
-use crate::{known, uses};
 
 const USES: usize = 12;
 
@@ -18,9 +18,6 @@ fn run(seed: u64) -> Option<String> {
     let uses = uses::all();
     for _ in 0..USES {
         let drawn = uses[random.below(uses.len() as u64) as usize];
-        if known::finding(drawn.name, &world).is_some() {
-            continue;
-        }
         println!("seed {seed}, {kind:?}: {}", drawn.name);
         world.shell.lines.push(format!("# {}", drawn.name));
         let what = match world.judge(drawn.run) {

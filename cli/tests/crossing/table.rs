@@ -7,11 +7,10 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::kinds::Kind;
-use crate::known::Finding;
 use crate::program::{TestDir, is_missing};
+use crate::settings;
 use crate::uses::{self, Use};
 use crate::world::{End, World};
-use crate::{known, settings};
 
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/crossing/table.txt");
 const NAME_WIDTH: usize = 38;
@@ -19,7 +18,6 @@ const LEGEND: &str = "\
 ok       it agrees with the model
 refused  it is refused by name, and leaves the channel as it was
 -        it makes no sense, for the reason that the use gives
-KNOWN    it is wrong, as known.rs says
 ";
 
 /// Returns true if the test must be skipped.
@@ -93,7 +91,7 @@ fn every_setting_of_a_channel_is_tried() {
     assert_eq!(own, settings::ALL.iter().map(|setting| setting.option.to_owned()).collect());
 }
 
-/// The mark of each cell of a kind, and the reports of those that are not as `known` says.
+/// The mark of each cell of a kind, and the reports of those that are wrong.
 fn column(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
     let mut world = World::new(kind, kind.source());
     let saved = world.save();
@@ -101,38 +99,21 @@ fn column(kind: Kind, uses: &[Use]) -> (Vec<&'static str>, Vec<String>) {
     for Use { name, run, .. } in uses {
         let began = Instant::now();
         world.go_back(&saved);
-        let finding = known::finding(name, &world);
-        let mut outcome = world.judge(*run);
-        // A fault that depends on a race does not show each time.
-        for _ in 0..4 {
-            if finding.is_some() && !matches!(outcome, Err(End::Wrong(_))) {
-                world.go_back(&saved);
-                outcome = world.judge(*run);
-            }
-        }
+        let outcome = world.judge(*run);
         let said = outcome.as_ref().map_or_else(End::to_string, |()| "ok".to_owned());
         println!(
             "{:5.1} s  {name}, {kind:?}: {:.400}",
             began.elapsed().as_secs_f64(),
             said.replace('\n', " ")
         );
-        marks.push(match (outcome, finding) {
-            (Err(End::Wrong(what)), Some(finding)) if what.contains(finding.sign) => {
-                println!("That is a known fault: {}. {what}\n{}\n", finding.what, world.script());
-                "KNOWN"
-            }
-            (Err(End::Wrong(what)), _) => {
+        marks.push(match outcome {
+            Err(End::Wrong(what)) => {
                 failures.push(format!("## {name}, {kind:?}: {what}\n{}\n", world.script()));
                 "WRONG"
             }
-            (_, Some(Finding { what, .. })) => {
-                failures
-                    .push(format!("## {name}, {kind:?} is right now; remove this from known.rs: {what}\n"));
-                "mended"
-            }
-            (Ok(()), None) => "ok",
-            (Err(End::Refused(_)), None) => "refused",
-            (Err(End::Senseless(_)), None) => "-",
+            Ok(()) => "ok",
+            Err(End::Refused(_)) => "refused",
+            Err(End::Senseless(_)) => "-",
         });
     }
     (marks, failures)

@@ -40,7 +40,10 @@ pub(super) fn left_by(world: &mut World, group: &str, ending: &str) -> Outcome<V
 fn check_fates(world: &mut World, group: &str, result: Option<&str>) -> Outcome {
     let (mut done, dead) = world.model.fates();
     for job in &mut done {
-        job.value = result.map(str::to_owned).or(job.value.take());
+        // Among values of JSON, a text is a string.
+        let as_stored =
+            |text| if world.model.is_json { json!(text).to_string() } else { str::to_owned(text) };
+        job.value = result.map(as_stored).or(job.value.take());
     }
     let found = left_by(world, group, "dead")?;
     world.expect("the dead jobs", found, sorted(dead))?;
