@@ -90,18 +90,19 @@ async fn results_and_dead_jobs_get_defaults_and_a_worker_keeps_its_results() {
     );
     for _ in 0..2 {
         jobs.append(["good", "bad"]).await.unwrap();
-        for (name, records) in [("jobs.results", Some(5)), ("jobs.dead", None)] {
+        for (name, expected) in [("jobs.results", (Some(minute), Some(5))), ("jobs.dead", (None, None))] {
             let mut receiver = node.receiver(name).from(Start::Earliest).open().await.unwrap();
             tokio::time::timeout(minute / 2, receiver.recv()).await.unwrap().unwrap();
-            assert_eq!(limits(&node, name).await, (Some(minute), records), "{name}");
+            assert_eq!(limits(&node, name).await, expected, "{name}");
         }
         tokio::time::sleep(3 * minute).await;
-        assert_eq!(node.channels("").await.unwrap().len(), 2);
+        assert_eq!(node.channels("").await.unwrap().len(), 3);
     }
     assert_eq!(node.info("jobs.results").await.unwrap().records(), 2);
     working.abort();
     tokio::time::sleep(5 * minute).await;
-    assert_eq!(node.channels("").await.unwrap(), []);
+    assert_eq!(node.channels("").await.unwrap().len(), 1);
+    assert_eq!(node.info("jobs.dead").await.unwrap().records(), 2);
 }
 
 // NC-DSK-155

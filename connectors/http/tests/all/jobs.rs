@@ -451,7 +451,7 @@ async fn a_text_becomes_a_string_among_the_results_of_a_json_queue() {
     site.node.create("a", Settings::default()).await.unwrap();
     // The channel gets its type after the first take.
     assert_eq!(site.take("a?wait=0").await.len(), 0);
-    site.call("PUT a", &[("content-type", "application/json")], "").await;
+    site.call("PUT a", &["content-type: application/json"], "").await;
     site.call("POST /v1/records/a", &[], r#"[{"payload":1},{"payload":2}]"#).await.is(204);
     let jobs: [Value; 2] = site.take_exactly("a?wait=1").await;
     for (job, payload) in jobs.iter().zip([json!({"sum": 3}), json!("sent to \"ann\"")]) {
