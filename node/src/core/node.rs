@@ -251,7 +251,7 @@ impl NodeCore {
     /// # Errors
     /// [`ErrorKind::Config`] for a node without a store.
     pub fn list_groups(&self, asked: &Cursors) -> Result<GroupsReply, Error> {
-        Ok(self.groups().list(self.store().ok_or_else(no_store)?, asked))
+        Ok(self.groups().list(self.store().ok_or_else(no_store)?, asked, self.clock()))
     }
 
     pub(crate) fn list_queues(&self, asked: &Cursors) -> Result<QueuesReply, Error> {

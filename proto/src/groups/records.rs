@@ -39,10 +39,11 @@ impl Group {
         record < self.next() && self.open.get(record.0).is_none()
     }
 
-    /// The records before [`next`](Self::next) that are not finished, in ascending order.
+    /// The records before [`next`](Self::next) that are not finished, in ascending order. Each run says whether a worker has put it off
+    /// until after `now`.
     #[doc(hidden)]
-    pub fn unfinished(&self) -> impl Iterator<Item = Range<u64>> {
-        self.open.runs().map(|(range, _)| range)
+    pub fn unfinished(&self, now: Instant) -> impl Iterator<Item = (Range<u64>, bool)> {
+        self.open.runs().map(move |(range, open)| (range, open.loss.is_none() && open.until > Some(now)))
     }
 
     /// By key: the next record whose key [`add`](Self::add) needs, if there is room for more.

@@ -83,14 +83,9 @@ impl Store {
         }
     }
 
-    /// The names of up to `limit` queues after `after`, for which `matches` returns true. Opens no log. Blocks on the disk.
+    /// The names of the channels after `after`, in order.
     #[doc(hidden)]
-    pub fn queues(
-        &self,
-        after: Option<&ChannelName>,
-        limit: usize,
-        matches: impl Fn(&ChannelName) -> bool,
-    ) -> Vec<ChannelName> {
+    pub fn names_after(&self, after: Option<&ChannelName>) -> impl Iterator<Item = ChannelName> {
         let next = |after: Option<&ChannelName>| {
             let channels = locked(&self.0.channels);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -100,8 +95,7 @@ impl Store {
                 .next()
                 .map(|(name, _)| name.clone())
         };
-        let all = std::iter::successors(next(after), |name| next(Some(name)));
-        all.filter(|name| self.is_queue(name) && matches(name)).take(limit).collect()
+        std::iter::successors(next(after), move |name| next(Some(name)))
     }
 
     /// Returns true if the channel exists and is a queue. Opens no log. Blocks on the disk.

@@ -40,6 +40,27 @@ async fn a_queue_has_its_depth_before_and_after_a_worker_and_delayed_jobs_do_not
 
 /// NC-WRK-099
 #[tokio::test]
+async fn a_job_that_a_worker_has_put_off_is_delayed_until_its_time() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    node.sender("jobs").open().await?.append(["tomorrow", "soon"]).await?;
+    let worker = node.worker("jobs").open().await?;
+    worker.next().await?.unwrap().later(DAY).await?;
+    let soon = worker.next().await?.unwrap();
+    assert_eq!((depth(&node).await?, node.queues("").await?[0].oldest), ([1, 0, 1], soon.timestamp));
+    soon.later(Duration::from_secs(1)).await?;
+    worker.drain().await?;
+    // An autoscaler has to see it come due without a worker.
+    let due = async {
+        while depth(&node).await.unwrap() != [0, 1, 1] {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), due).await.unwrap();
+    Ok(())
+}
+
+/// NC-WRK-099
+#[tokio::test]
 async fn each_queue_is_listed_once_over_many_pages_and_no_other_channel_without_a_group() -> Result<(), Error>
 {
     let node = Node::builder().in_memory().start().await?;
@@ -47,7 +68,7 @@ async fn each_queue_is_listed_once_over_many_pages_and_no_other_channel_without_
     for (index, name) in names.iter().enumerate() {
         node.create(name, Settings::default().retention(Retention::queue())).await?;
         node.create(format!("{name}-plain"), Settings::default()).await?;
-        if index % 3 == 0 {
+        if index % 3 == 0 || index < 60 {
             assert!(node.worker(name).group("own").follow(false).open().await?.next().await?.is_none());
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use netchan::{Error, LogInfo, Node, QueueInfo};
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The time that a page waits for each list. Prometheus gives up after 10 s.
@@ -34,7 +35,8 @@ impl Lister {
     /// All groups, or none if that takes long.
     pub(super) async fn groups(&self, node: &Node) -> Result<Vec<QueueInfo>, Error> {
         let asked = node.clone();
-        if_quick(&self.groups, async move { asked.queues("").await }).await.unwrap_or(Ok(Vec::new()))
+        let list = async move { spawn_blocking(move || asked.own_queues()).await.unwrap_or(Ok(Vec::new())) };
+        if_quick(&self.groups, list).await.unwrap_or(Ok(Vec::new()))
     }
 }
 

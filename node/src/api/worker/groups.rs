@@ -15,7 +15,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Lists how much work there is, as an autoscaler needs it. `place` is as for [`groups`](Self::groups).
     ///
     /// Unlike that, it counts delayed jobs apart, leaves deleted ones out, and has the group `workers` for a queue that has none yet. The node reads
-    /// each waiting job once to find its delay, up to 64 MiB for a call, and counts the others as due. So does a node of version 0.1.1 with all.
+    /// each waiting job once to find its delay, up to 64 MiB for every 24 queues of a call, and counts the others as due. So does a node of version 0.1.1 with all.
     ///
     /// # Errors
     /// Fails if `place` is invalid or its node cannot be reached.
@@ -43,6 +43,21 @@ impl<Rt: Runtime> Node<Rt> {
             };
             Ok(pages?.into_iter().flat_map(queues).collect())
         })
+    }
+
+    /// Like [`queues`](Self::queues), but of this node's own data directory, without a connection that the metrics would count. Blocks.
+    #[doc(hidden)]
+    pub fn own_queues(&self) -> Result<Vec<QueueInfo>, Error> {
+        let mut all: Vec<QueueInfo> = Vec::new();
+        loop {
+            let after = all.last().map(|queue| queue.key.clone());
+            let page = self.0.node().list_queues(&Cursors { channel: None, after })?;
+            let is_last = !page.more || page.queues.is_empty();
+            all.extend(page.queues);
+            if is_last {
+                return Ok(all);
+            }
+        }
     }
 
     /// The delayed jobs that a group of this node's channel has come across since its workers began.

@@ -4,7 +4,6 @@
 //! amount at a time. A job that they have not read yet counts as due.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use netchan_proto::{LogId, Offset, Position, Timestamp};
 use netchan_store::{Log, LogError};
@@ -13,8 +12,6 @@ use crate::core::job_records::{LogPart, due};
 
 /// The most that are noted for a group, at 16 bytes each.
 const MAX_DELAYED: usize = 2_000_000;
-/// What nobody has listed for so long is forgotten.
-const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub(super) struct Delays {
@@ -23,21 +20,16 @@ pub(super) struct Delays {
     end: Position,
     /// The offset and the time of each job among them that is not due yet, by offsets.
     jobs: Vec<(u64, Timestamp)>,
-    updated: Timestamp,
 }
 
 impl Default for Delays {
     fn default() -> Delays {
         let end = Position { log: LogId::NONE, epoch: Default::default(), offset: Offset::ZERO };
-        Delays { from: Offset::ZERO, end, jobs: Vec::new(), updated: Timestamp::MIN }
+        Delays { from: Offset::ZERO, end, jobs: Vec::new() }
     }
 }
 
 impl Delays {
-    pub(super) fn is_used(&self, now: Timestamp) -> bool {
-        now.since(self.updated) < KEPT_FOR
-    }
-
     pub(super) fn count(&self) -> u64 {
         self.jobs.len() as u64
     }
@@ -67,7 +59,7 @@ impl Delays {
             next = end;
         }
         self.jobs.shrink_to(2 * self.jobs.len());
-        (self.from, self.end, self.updated) = (position, at(next), now);
+        (self.from, self.end) = (position, at(next));
     }
 
     /// The first of these records that is not delayed.

@@ -1,32 +1,39 @@
 //! Lists the groups of a node, with or without workers (spec/23-workers.md).
 
 use std::ops::Range;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use netchan_proto::groups::{Group, GroupCounts, RestoredAt};
 use netchan_proto::limits::MAX_CURSORS;
 use netchan_proto::wire::{Assign, CursorKey, Cursors, GroupInfo, GroupsReply, QueueInfo, QueuesReply};
-use netchan_proto::{ChannelName, CursorName, Offset, Position, Timestamp};
+use netchan_proto::{ChannelName, CursorName, Instant, Offset, Position, Timestamp};
 use netchan_store::{Log, Store};
 
-use super::delays::due_since;
+use super::delays::{Delays, due_since};
 use super::{DEFAULT_GROUP, Groups};
+use crate::sync::Mutex;
 use crate::wake::lock;
 
 /// The bytes of jobs that one page of queues reads to find their delays.
 const READ_FOR_PAGE: usize = 64 << 20;
+/// The delays of a group that nobody has listed for so long are forgotten.
+const DELAYS_KEPT_FOR: Duration = Duration::from_secs(3600);
+
+/// The time of the last list, and what the lists have found.
+pub(super) type ListedDelays = (Timestamp, Arc<Mutex<Delays>>);
 
 /// The position and the state of a group as they are stored. A queue's first group has none before its first worker.
 type Stored = Option<(Position, Vec<u8>)>;
 
 impl Groups {
     /// A page of groups, also of those without workers. May wait for the disk.
-    pub(crate) fn list(&self, store: &Store, asked: &Cursors) -> GroupsReply {
+    pub(crate) fn list(&self, store: &Store, asked: &Cursors, now: Timestamp) -> GroupsReply {
         let stored = stored_groups(store, asked);
         let more = stored.len() > MAX_CURSORS;
         let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
             let log = store.open_existing(&key.channel).ok().flatten();
-            let group = self.look(&key, log.as_ref(), stored, |group| info(&key, log.as_ref(), group));
+            let group = self.look(&key, log.as_ref(), stored, now, |group| info(&key, log.as_ref(), group));
             let oldest = log.and_then(|log| log.lag(group.position).time).unwrap_or(Timestamp::MIN);
             GroupInfo { oldest, ..group }
         });
@@ -36,19 +43,22 @@ impl Groups {
     /// Like [`list`](Self::list), with the delayed jobs, and with the usual group for each queue that has none.
     pub(crate) fn list_queues(&self, store: &Store, asked: &Cursors, now: Timestamp) -> QueuesReply {
         let mut all = stored_groups(store, asked);
-        all.extend(first_groups(store, asked).into_iter().map(|key| (key, None)));
+        let last = all.get(MAX_CURSORS).map(|(key, _)| key.channel.clone());
+        all.extend(first_groups(store, asked, last.as_ref()).into_iter().map(|key| (key, None)));
         all.sort_by(|(a, _), (b, _)| a.cmp(b));
         // A first worker may have come between the two lists.
         all.dedup_by(|(a, _), (b, _)| a == b);
         if asked.after.is_none() {
-            lock(&self.delays).retain(|_, delays| delays.is_used(now));
+            lock(&self.delays).retain(|_, (listed, _)| now.since(*listed) < DELAYS_KEPT_FOR);
         }
         let (more, mut budget) = (all.len() > MAX_CURSORS, READ_FOR_PAGE);
         let queues = all.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
             let log = store.open_existing(&key.channel).ok().flatten();
-            let (group, unfinished) = self.look(&key, log.as_ref(), stored, |group| {
-                let unseen = log.as_ref().map(|log| group.next().0..log.visible().0);
-                (info(&key, log.as_ref(), group), group.unfinished().chain(unseen).collect())
+            let (group, unfinished) = self.look(&key, log.as_ref(), stored, now, |group| {
+                let unseen = log.as_ref().map(|log| (group.next().0..log.visible().0, false));
+                // A group with workers ends each delay in time, and a restored one counts from zero.
+                let unfinished = group.unfinished(Instant::default());
+                (info(&key, log.as_ref(), group), unfinished.chain(unseen).collect())
             });
             match log {
                 Some(log) => self.set_apart(group, unfinished, &log, now, &mut budget),
@@ -62,24 +72,36 @@ impl Groups {
     fn set_apart(
         &self,
         mut group: GroupInfo,
-        unfinished: Vec<Range<u64>>,
+        unfinished: Vec<(Range<u64>, bool)>,
         log: &Log,
         now: Timestamp,
         budget: &mut usize,
     ) -> QueueInfo {
+        let delays = self.delays_of(&group.key, now);
+        // A second list waits here. By itself it would count as due what it has no budget to read.
+        let mut delays = lock(&delays);
         let first = log.first();
-        // The lock is not held during the reading.
-        let mut delays = lock(&self.delays).remove(&group.key).unwrap_or_default();
         delays.update(log, group.position.max(first), now, budget);
-        let deleted: u64 =
-            unfinished.iter().map(|jobs| jobs.end.min(first.0).saturating_sub(jobs.start)).sum();
-        let oldest =
-            unfinished.iter().find_map(|jobs| delays.first_due(&(jobs.start.max(first.0)..jobs.end)));
-        let delayed = delays.count();
-        lock(&self.delays).insert(group.key.clone(), delays);
+        let (mut deleted, mut delayed, mut oldest) = (0, delays.count(), None);
+        for (jobs, is_put_off) in unfinished {
+            let kept = first.0.clamp(jobs.start, jobs.end.max(jobs.start))..jobs.end;
+            deleted += kept.start - jobs.start;
+            if is_put_off {
+                delayed += kept.end - kept.start;
+            } else if oldest.is_none() {
+                oldest = delays.first_due(&kept);
+            }
+        }
         group.waiting = group.waiting.saturating_sub(deleted + delayed);
         group.oldest = oldest.and_then(|offset| due_since(log, offset, now)).unwrap_or(Timestamp::MIN);
         QueueInfo::new(group, delayed)
+    }
+
+    fn delays_of(&self, key: &CursorKey, now: Timestamp) -> Arc<Mutex<Delays>> {
+        let mut all = lock(&self.delays);
+        let (listed, delays) = all.entry(key.clone()).or_insert_with(|| (now, Arc::default()));
+        *listed = now;
+        Arc::clone(delays)
     }
 
     /// Shows `look` a group as its workers have it, or else as it is stored.
@@ -88,6 +110,7 @@ impl Groups {
         key: &CursorKey,
         log: Option<&Log>,
         stored: Stored,
+        wall: Timestamp,
         look: impl FnOnce(&Group) -> T,
     ) -> T {
         let open = lock(&self.open).get(key).and_then(Weak::upgrade);
@@ -98,7 +121,9 @@ impl Groups {
         let stored = stored.filter(|(position, _)| log.is_none_or(|log| log.id() == position.log));
         let (start, state) = stored
             .map_or((log.map_or(Offset::ZERO, Log::first), Vec::new()), |(at, state)| (at.offset, state));
-        let restored = Group::restore(Assign::Any, start, &state, RestoredAt::default());
+        // No worker is about to come back for its jobs.
+        let at = RestoredAt { wall, uptime: Duration::MAX, ..RestoredAt::default() };
+        let restored = Group::restore(Assign::Any, start, &state, at);
         look(&restored.unwrap_or_else(|| Group::new(Assign::Any, start)))
     }
 }
@@ -109,15 +134,18 @@ fn stored_groups(store: &Store, asked: &Cursors) -> Vec<(CursorKey, Stored)> {
     stored.into_iter().map(|(key, position, state)| (key, Some((position, state)))).collect()
 }
 
-/// The groups that the queues without any would get from a plain worker.
-fn first_groups(store: &Store, asked: &Cursors) -> Vec<CursorKey> {
+/// The groups that the queues without any would get from a plain worker. A page that is full at `last` needs none beyond it.
+fn first_groups(store: &Store, asked: &Cursors, last: Option<&ChannelName>) -> Vec<CursorKey> {
     let has_no_group = |name: &ChannelName| store.cursors().groups(Some(name), None, 1).is_empty();
     let after = asked.after.as_ref().map(|key| &key.channel);
     let names = match &asked.channel {
         Some(name) => Vec::from_iter(
             (after < Some(name) && store.is_queue(name) && has_no_group(name)).then(|| name.clone()),
         ),
-        None => store.queues(after, MAX_CURSORS + 1, has_no_group),
+        None => {
+            let names = store.names_after(after).take_while(|name| last.is_none_or(|last| name < last));
+            names.filter(|name| store.is_queue(name) && has_no_group(name)).take(MAX_CURSORS + 1).collect()
+        }
     };
     let key = |channel| Some(CursorKey { channel, cursor: CursorName::new(DEFAULT_GROUP).ok()? });
     names.into_iter().filter_map(key).collect()

@@ -9,7 +9,7 @@ use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_store::{CursorError, Log, Store};
 
-use super::delays::Delays;
+use super::lists::ListedDelays;
 use super::{CallMemory, Callers, GroupEnd, JobGroup, LostWorkers, State};
 use crate::core::job_records::JobRecords;
 use crate::sync::Mutex;
@@ -19,7 +19,7 @@ use crate::wake::lock;
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     pub(super) open: Mutex<BTreeMap<CursorKey, Weak<JobGroup>>>,
-    pub(super) delays: Mutex<BTreeMap<CursorKey, Delays>>,
+    pub(super) delays: Mutex<BTreeMap<CursorKey, ListedDelays>>,
     lost: Arc<LostWorkers>,
     call_memory: CallMemory,
 }
