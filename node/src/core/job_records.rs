@@ -121,6 +121,9 @@ impl LogPart {
             part.end = header.next_offset();
             part.records.extend(batch.records().map_while(Result::ok));
         }
+        // A batch can begin with records that are truncated, and the cache must not serve those.
+        part.from = part.from.max(log.first().min(offset));
+        part.records.retain(|record| record.offset >= part.from);
         part.end = if part.end > offset { part.end } else { end };
         part.size += part.records.capacity() * size_of::<Record>();
         Ok(part)

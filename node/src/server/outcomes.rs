@@ -88,7 +88,7 @@ pub(super) fn beside(
         let expiry =
             if kind == DEAD && expiry.expires() { expiry.expire_idle(own.expires_idle()) } else { expiry };
         let beside = node.open_expiring(&name, &merge(&own, &options), &expiry)?;
-        let is_text = first.is_some_and(|first| !is_json(&first.payload));
+        let is_text = first.is_some_and(|first| !first.payload.is_empty() && !is_json(&first.payload));
         if let Some(content) = log.content().filter(|content| !(is_text && content.as_str() == "json")) {
             beside.set_content(content)?;
         }

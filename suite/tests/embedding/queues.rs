@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_tokio::{Before, Error, ErrorKind, NewRecord, Node, Retention, Settings, Timestamp};
+use netchan_tokio::{Before, Error, ErrorKind, NewRecord, Node, Offset, Retention, Settings, Timestamp};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -94,6 +94,31 @@ async fn a_worker_does_not_wait_for_a_delayed_job_that_is_truncated() -> Result<
     assert!(matches!(worker.next().await.unwrap_err().kind(), ErrorKind::Gap { .. }));
     assert!(worker.next().await?.is_none());
     Ok(())
+}
+
+/// NC-WRK-028
+#[tokio::test]
+async fn a_job_that_is_truncated_while_it_runs_does_not_come_again() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    let jobs = node.sender("jobs").open().await?;
+    jobs.append(["purged", "kept", "kept too"]).await?;
+    let worker = node.worker("jobs").follow(false).open().await?;
+    let purged = worker.next().await?.unwrap();
+    node.truncate("jobs", Before::Offset(Offset(1))).await?;
+    let mut purged = Some(purged);
+    loop {
+        match worker.next().await {
+            Ok(Some(job)) => {
+                assert_ne!(job.payload, "purged");
+                job.done().await?;
+                if let Some(purged) = purged.take() {
+                    purged.later(Duration::ZERO).await?;
+                }
+            }
+            Ok(None) => return Ok(()),
+            Err(error) => assert!(matches!(error.kind(), ErrorKind::Gap { .. }), "{error}"),
+        }
+    }
 }
 
 /// NC-WRK-040
