@@ -30,6 +30,8 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
     let mut is_second = false;
     // The time from which the node has been able to answer.
     let mut since = began;
+    // The last time that the node was on its way through delayed jobs.
+    let mut passing = None;
     while !is_stopping() {
         queues.table().room().ok_or_else(full)?;
         // A takeover may have ended the first worker.
@@ -39,7 +41,7 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
         let worker = queues.worker(name, &take.settings).await?;
         since = since.max(worker.ready_at);
         let wanted = take.wait.map_or(longest, |wait| wait.min(longest));
-        let until = (began + wanted).max(since + MIN_WAIT).min(began + longest);
+        let until = (began + wanted).max(passing.unwrap_or(since).max(since) + MIN_WAIT).min(began + longest);
         let gather = worker.gather_in_turn(take.max, since + FRESH_TIME, until);
         let gathered = tokio::select! {
             biased;
@@ -62,11 +64,14 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             && worker.is_passing_delayed(&queues.node, name, &take.settings.group)
         {
             // The node forgets its way when the worker leaves, so a client that seldom asks would never get beyond them.
-            since = Instant::now();
+            passing = Some(Instant::now());
             continue;
         }
         if matches!(goes_on, Ok(true)) || !stock.gone.is_empty() {
             let jobs = hand_out(call, take, &worker, &mut stock, since.elapsed() < FRESH_TIME)?;
+            if jobs.is_empty() && passing.is_some() {
+                stock.stay_longer();
+            }
             return Ok(response(jobs, &std::mem::take(&mut stock.gone), false));
         }
         drop(stock);

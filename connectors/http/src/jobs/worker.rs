@@ -27,6 +27,8 @@ const LINGER: Duration = Duration::from_millis(2);
 const STOCK_TIME: Duration = Duration::from_secs(1);
 /// An unused worker leaves its group after this time. Until then it would keep out workers that distribute in another way.
 const IDLE_TIME: Duration = Duration::from_secs(5);
+/// It stays this long after a take that has passed many delayed jobs and got none. The next take then need not pass them again.
+const LONG_IDLE_TIME: Duration = Duration::from_secs(15 * 60);
 /// No client gives up this soon. An older take may have lost its client, since Varnish and HAProxy do not pass a hang-up on.
 pub(super) const FRESH_TIME: Duration = Duration::from_secs(2);
 /// A node that has found so many delayed jobs since the last look is still on its way through a backlog.
@@ -62,6 +64,7 @@ pub(super) struct Stock {
     /// The bytes of the newest job, by which the next take estimates how many fit into a response.
     job_len: usize,
     used: Instant,
+    stays_until: Instant,
 }
 
 #[derive(Debug)]
@@ -91,7 +94,9 @@ impl SharedWorker {
             Assign::ByKey => builder.by_key(),
             Assign::InTurn => builder.in_turn(),
         };
-        let stock = Stock { jobs: VecDeque::new(), gone: Vec::new(), job_len: 1, used: Instant::now() };
+        let now = Instant::now();
+        let stock =
+            Stock { jobs: VecDeque::new(), gone: Vec::new(), job_len: 1, used: now, stays_until: now };
         let worker = builder.wait(false).give_up_after(PATIENCE).open().await?;
         if settings.assign != Assign::Any {
             // A client with a long lease may be gone, and the others' keys must not wait for it.
@@ -195,13 +200,17 @@ impl SharedWorker {
         let mut stock = lock(&self.stock);
         let old = stock.jobs.partition_point(|(_, came)| came.elapsed() >= STOCK_TIME);
         stock.jobs.drain(..old).for_each(|(job, _)| drop(job.give_back()));
-        stock.used.elapsed() < IDLE_TIME
+        stock.used.elapsed() < IDLE_TIME || Instant::now() < stock.stays_until
     }
 }
 
 impl Stock {
     pub(super) fn has_jobs(&self) -> bool {
         !self.jobs.is_empty()
+    }
+
+    pub(super) fn stay_longer(&mut self) {
+        self.stays_until = Instant::now() + LONG_IDLE_TIME;
     }
 
     fn push(&mut self, job: Job) {

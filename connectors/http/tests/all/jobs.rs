@@ -482,6 +482,18 @@ async fn an_old_take_gives_way_to_a_newer_one_and_gets_no_last_attempt() {
     assert_eq!(seen(&site.take(path).await[0]), ("x", 1));
 }
 
+/// Passing them takes real time, so the clock runs.
+#[tokio::test]
+async fn a_take_that_does_not_wait_gets_a_job_behind_many_delayed_ones() {
+    let site = Site::in_memory().await;
+    let sender = site.node.sender("a").open().await.unwrap();
+    for _ in 0..20 {
+        sender.append(vec![NewRecord::new("reminder").delay(86_400 * SECOND); 5000]).await.unwrap();
+    }
+    sender.append(["due"]).await.unwrap();
+    assert_eq!(seen(&site.take("a?wait=0").await[0]), ("due", 1));
+}
+
 /// NC-HTP-059
 #[tokio::test(start_paused = true)]
 async fn the_keys_of_other_jobs_do_not_wait_for_a_client_that_has_vanished() {
