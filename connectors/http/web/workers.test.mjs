@@ -54,6 +54,16 @@ test("the workers of the manual do its jobs", async () => {
   expect(lines(results).sort()).toEqual(["sent to ann", "sent to bob", "sent to eve"]);
 });
 
+test("the worker of the manual goes on after results that it cannot send", async () => {
+  const { sh, run } = await manual("docs/http-workers.md");
+  await run(sh[0]);
+  const result = `{ ann: 1n, bob: "x".repeat(2 ** 26), eve: "sent" }[job.payload]`;
+  await run(`sed -i '2c return ${result};' example.mjs; sed -i 's/max=10/attempts=1/' example.mjs`);
+  await run("netchan seal mails && node example.mjs");
+  expect(lines(await run("netchan recv mails.dead --from earliest --no-follow"))).toEqual(["ann", "bob"]);
+  expect(await run("netchan recv mails.results --from earliest --no-follow")).toBe("sent\n");
+});
+
 test("dead jobs are put back as the manual says, each once", async () => {
   const { run } = await manual("docs/workers.md");
   const [putBack] = (await readFile(path("docs/workers.md"), "utf8")).match(/netchan copy NAME.dead NAME[^`]*/);
