@@ -284,7 +284,7 @@ fn a_missing_channel_is_waited_for_and_a_missing_program_is_an_error() {
     assert!(done.stderr.contains("there is no program no-such-program"), "{}", done.stderr);
     for (variable, words) in [("PATH", "needs the program sh"), ("TMPDIR", "needs a file in")] {
         let output =
-            dir.command("work jobs -- /bin/cat").env(variable, dir.path("missing")).output().unwrap();
+            dir.netchan("work jobs -- /bin/cat").env(variable, dir.path("missing")).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{output:?}");
     }
     let done = dir.spawn_with("work jobs --", "wc -w").wait().code(1);
