@@ -41,7 +41,8 @@ def use_openapi_generator(url):
     for payload in "1", "2":
         [job] = workers.take("second-mails").jobs
         assert job.payload == payload
-        done = second.Done(receipt=job.receipt, action="done", result=second.NewRecord(payload={"of": job.offset}))
+        result = second.NewRecord(payload={"of": job.offset})
+        done = second.Done(receipt=job.receipt, action="done", result=result)
         [status] = workers.answer("second-mails", second.AnswerRequest(answers=[second.Answer(done)])).answers
         assert status.status == "ok"
     assert streams.read("second-mails.results") == [{"of": 0}, {"of": 1}]

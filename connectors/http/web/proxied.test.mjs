@@ -88,7 +88,7 @@ test.runIf(JOBS).concurrent.for(Object.keys(PROXIES))(
 
     const page = await readFile(new URL("../../../docs/http-workers.md", import.meta.url), "utf8");
     const worker = page.split("```js\n")[1].split("```")[0].replace("127.0.0.1:4437", host);
-    await writeFile(join(home.directory, "worker.mjs"), worker.replace(/async function handle[^]*?\n}/, HANDLE));
+    await writeFile(join(home.directory, "worker.mjs"), worker.replace(/async function handle.*?\n}/s, HANDLE));
     await writeFile(join(home.directory, "impatient.mjs"), IMPATIENT);
     const supervise = async (_, number) => {
       const words = ["node", ...(number % 2 ? ["--import", "./impatient.mjs"] : []), "worker.mjs"];
