@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use netchan::{
     BucketStatus, Content, DEFAULT_PORT, Description, Error, Keys, LogInfo, LogOptions, MemberInfo, Names,
-    Node, Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
+    Node, Partitions, Pattern, QueueInfo, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -254,10 +254,18 @@ async fn described_partitions(
     let infos = partitions(node, target).await?;
     let count = error.partitions().map_or(0, Partitions::get);
     let stored = settings_of(node, target, &infos).await?;
+    let groups = groups_of(node, target, &infos).await?;
+    let sums = groups::sums(groups.iter().flatten());
     if is_json {
-        let each: Vec<_> =
+        let mut each: Vec<_> =
             infos.iter().zip(&stored).map(|(info, stored)| json_with_settings(info, stored)).collect();
-        let mut all = json!({ "name": target.name.as_str(), "partitions": count, "each": each });
+        for (partition, groups) in each.iter_mut().zip(&groups) {
+            partition["groups"] = groups.iter().map(groups::json).collect();
+        }
+        let mut sums: Vec<_> = sums.iter().map(groups::json).collect();
+        sums.iter_mut().for_each(|sum| sum["position"] = Value::Null);
+        let mut all =
+            json!({ "name": target.name.as_str(), "partitions": count, "each": each, "groups": sums });
         bucket.inspect(|bucket| all["bucket"] = bucket::json(bucket));
         return Ok(vec![all.to_string()]);
     }
@@ -270,8 +278,27 @@ async fn described_partitions(
     };
     lines.extend(channel_table(&named(infos)));
     lines.extend(keeps);
+    let age = |since| age(Duration::from_secs(time::now().since(since).as_secs()));
+    lines.extend(sums.iter().map(|sum| format!("group {}: {}", sum.key.cursor, groups::line(sum, age))));
     lines.extend(bucket.map(|bucket| format!("bucket: {}", bucket::line(bucket))));
     Ok(lines)
+}
+
+/// The groups of each of several channels of one node.
+async fn groups_of(node: &Node, target: &Target, infos: &[LogInfo]) -> Result<Vec<Vec<QueueInfo>>> {
+    let mut all = Vec::new();
+    for infos in infos.chunks(REQUESTS) {
+        let ask = |info: &LogInfo| {
+            let partition = Target { remote: target.remote.clone(), name: info.name.clone() };
+            let node = node.clone();
+            tokio::spawn(async move { groups::groups(&node, &partition.to_string()).await })
+        };
+        let asked: Vec<_> = infos.iter().map(ask).collect();
+        for reply in asked {
+            all.push(reply.await??);
+        }
+    }
+    Ok(all)
 }
 
 /// The settings of several channels of one node.

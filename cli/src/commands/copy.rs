@@ -126,7 +126,14 @@ async fn copy_whole(
         Err(error) if error.downcast_ref().is_some_and(|error| has_partitions(error, &from)) => {}
         copied => return copied,
     }
-    let count = Partitions::new(u16::try_from(partitions(&nodes.source, &from).await?.len())?)?;
+    let count = partitions(&nodes.source, &from).await?.len();
+    if count == 0 {
+        bail!(
+            "{to} has partitions and {from} has none, so a copy cannot choose one for each key: pipe \
+             `netchan recv {from} --json` into `netchan send {to} --json --partitions N` instead"
+        );
+    }
+    let count = Partitions::new(u16::try_from(count)?)?;
     kept_settings::apply(&nodes.destination, &to, &args.keeping, Some(count.get()), status).await?;
     nodes.destination.create(to.to_string(), Settings::default().partitions(Some(count))).await?;
     let mut args = args.clone();

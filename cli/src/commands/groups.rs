@@ -1,5 +1,7 @@
 //! Groups of workers in the output of `netchan info` and `top`.
 
+use std::collections::BTreeMap;
+
 use netchan::{Error, ErrorKind, GroupInfo, Node, Offset, QueueInfo, Timestamp};
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -15,6 +17,25 @@ pub(super) async fn groups(node: &Node, place: &str) -> Result<Vec<QueueInfo>, E
         Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
         groups => groups,
     }
+}
+
+/// The numbers of each group over all partitions. A sum has no position.
+pub(super) fn sums<'a>(groups: impl IntoIterator<Item = &'a QueueInfo>) -> Vec<QueueInfo> {
+    let mut sums = BTreeMap::new();
+    for part in groups {
+        let add = |sum: &mut QueueInfo| {
+            sum.group.oldest = oldest(sum).into_iter().chain(oldest(part)).min().unwrap_or(Timestamp::MIN);
+            // A worker of the channel is one of each partition.
+            sum.group.workers = sum.workers.max(part.workers);
+            sum.group.open += part.open;
+            sum.group.waiting += part.waiting;
+            sum.group.done += part.done;
+            sum.group.failed += part.failed;
+            sum.delayed += part.delayed;
+        };
+        sums.entry(&part.key.cursor).and_modify(add).or_insert_with(|| part.clone());
+    }
+    sums.into_values().collect()
 }
 
 pub(super) fn json(group: &QueueInfo) -> Value {

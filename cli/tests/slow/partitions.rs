@@ -28,6 +28,28 @@ fn by_key(json: &[String]) -> BTreeMap<String, (Vec<String>, Vec<String>)> {
 const ALL: &str = "--from earliest --no-follow --json";
 
 #[test]
+fn a_queue_with_partitions_shows_its_depth_and_takes_its_dead_jobs_back() {
+    let dir = TestDir::new();
+    let depth = || {
+        let info: Value = serde_json::from_slice(&dir.run("info shops --json").success().stdout).unwrap();
+        ["waiting", "done", "failed"].map(|field| info["groups"][0][field].as_u64().unwrap())
+    };
+    dir.run("create shops --queue --partitions 4").success();
+    dir.run_with_stdin("send shops --key-delimiter , --partitions 4", &input()).success();
+    assert_eq!(depth(), [40, 0, 0]);
+    dir.run("work shops --no-follow --retries 0 -- false");
+    assert_eq!(depth(), [0, 0, 40]);
+
+    let refused = dir.run("copy shops.dead shops --append").code(1);
+    assert!(refused.stderr.contains("shops has partitions and shops.dead has none"), "{}", refused.stderr);
+    for _ in 0..2 {
+        let dead = dir.run(&format!("recv shops.dead --cursor put-back {ALL}")).success().stdout;
+        dir.run_with_stdin("send shops --json --partitions 4", &dead).success();
+        assert_eq!(depth(), [40, 0, 40]);
+    }
+}
+
+#[test]
 fn commands_apply_to_all_partitions_of_a_channel() {
     let dir = TestDir::new();
     dir.run_with_stdin("send shops --key-delimiter , --partitions 4", &input()).success();

@@ -33,7 +33,7 @@ pub enum JobMessage {
     /// Node to worker: its answer to this job came too late, because the job was given to another worker. The second number is
     /// that of the answer on its stream, from 1, or 0 if the node does not say. The answer counts as settled.
     Late(u64, u64),
-    /// Node to worker: the records from the first offset up to the second are gone, and nobody has worked on them.
+    /// Node to worker: the records from the first offset up to the second are gone, and were not all done.
     Gone(u64, u64),
 
     /// Worker: the job is done.

@@ -186,7 +186,7 @@ impl SharedWorker {
                 Ok(None) => return Ok(false),
                 Err(error) => {
                     let ErrorKind::Gap { from, to, .. } = error.kind() else { return Err(error) };
-                    tracing::error!(%error, "records are gone before anybody has worked on them");
+                    tracing::error!(%error, "jobs are gone that were not done");
                     stock.gone.push(Gone { from, to, message: error.to_string() });
                 }
             }

@@ -160,7 +160,7 @@ impl Errors {
     fn note_gap(&self, error: Error) -> bool {
         let is_gap = matches!(error.kind(), ErrorKind::Gap { .. });
         if is_gap {
-            tracing::error!(%error, "records are gone before anybody has worked on them");
+            tracing::error!(%error, "jobs are gone that were not done");
             let _ = self.gap.set(error.for_good());
         }
         is_gap

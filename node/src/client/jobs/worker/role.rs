@@ -164,10 +164,8 @@ impl Role for WorkerRole {
                 self.queue.say_lost(late, "it came after the lease was over");
             }
             JobMessage::Gone(from, to) => {
-                let text = format!(
-                    "offsets {from}-{} are gone, and nobody has worked on them",
-                    to.saturating_sub(1)
-                );
+                let text =
+                    format!("offsets {from}-{} are gone, with jobs that were not done", to.saturating_sub(1));
                 let kind = ErrorKind::Gap { from: Offset(from), to: Offset(to), why: GapReason::Retention };
                 state.gaps.push_back(Error::new(kind, text).of(&self.queue.name));
                 let taker = state.takers.pop().map(|(_, waker)| waker);
