@@ -5,12 +5,11 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { test } from "vitest";
 import { freeHost, Node } from "./node.mjs";
 
 const JOBS = Number(process.env.NETCHAN_PROXIED_JOBS ?? 0);
 const [WORKERS, TAKEOVERS, POISON, SLOW] = [8, 3, 10, 10];
-const eventually = (read) => expect.poll(read, { timeout: 1_200_000, interval: 250 });
 const lines = (text) => text.split("\n").filter(Boolean);
 
 /** None checks the health of the nodes, so the follower gets half of all requests. */
@@ -57,7 +56,9 @@ function payloadOf(number) {
 test.runIf(JOBS).concurrent.for(Object.keys(PROXIES))(
   "behind %s, exactly the poison jobs are dead",
   { timeout: 1_800_000 },
-  async (proxy, { onTestFinished }) => {
+  async (proxy, { expect, onTestFinished }) => {
+    // Tests that run at the same time each need their own `expect`.
+    const eventually = (read) => expect.poll(read, { timeout: 1_200_000, interval: 250 });
     const home = await Node.prepare();
     const args = ["--bucket", `file://${home.directory}/bucket`, "--bucket-mode", "safe"];
     const [nodes, children] = [[], new Set()];
