@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use netchan::{
     BucketStatus, Content, DEFAULT_PORT, Description, Error, Keys, LogInfo, LogOptions, MemberInfo, Names,
-    Node, Partitions, Pattern, QueueInfo, Target, Timestamp, host_without_port, parse_names,
+    Node, Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -214,9 +214,8 @@ async fn described(
     if options.unsealable {
         rows.push(("seal", "it can never be sealed".to_owned()));
     }
-    let age = |since| age(Duration::from_secs(time::now().since(since).as_secs()));
     rows.extend(groups.iter().map(|group| {
-        let line = groups::line(group, age);
+        let line = groups::line(group, age_of);
         ("group", format!("{}: {line}", group.key.cursor))
     }));
     let kept = groups
@@ -253,8 +252,12 @@ async fn described_partitions(
 ) -> Result<Vec<String>> {
     let infos = partitions(node, target).await?;
     let count = error.partitions().map_or(0, Partitions::get);
-    let stored = settings_of(node, target, &infos).await?;
-    let groups = groups_of(node, target, &infos).await?;
+    let stored = ask_each(target, &infos, |partition| node.settings(partition)).await?;
+    let groups_of = |partition: String| {
+        let node = node.clone();
+        async move { groups::groups(&node, &partition).await }
+    };
+    let groups = ask_each(target, &infos, groups_of).await?;
     let sums = groups::sums(groups.iter().flatten());
     if is_json {
         let mut each: Vec<_> =
@@ -278,37 +281,31 @@ async fn described_partitions(
     };
     lines.extend(channel_table(&named(infos)));
     lines.extend(keeps);
-    let age = |since| age(Duration::from_secs(time::now().since(since).as_secs()));
-    lines.extend(sums.iter().map(|sum| format!("group {}: {}", sum.key.cursor, groups::line(sum, age))));
+    lines.extend(sums.iter().map(|sum| format!("group {}: {}", sum.key.cursor, groups::line(sum, age_of))));
     lines.extend(bucket.map(|bucket| format!("bucket: {}", bucket::line(bucket))));
     Ok(lines)
 }
 
-/// The groups of each of several channels of one node.
-async fn groups_of(node: &Node, target: &Target, infos: &[LogInfo]) -> Result<Vec<Vec<QueueInfo>>> {
-    let mut all = Vec::new();
-    for infos in infos.chunks(REQUESTS) {
-        let ask = |info: &LogInfo| {
-            let partition = Target { remote: target.remote.clone(), name: info.name.clone() };
-            let node = node.clone();
-            tokio::spawn(async move { groups::groups(&node, &partition.to_string()).await })
-        };
-        let asked: Vec<_> = infos.iter().map(ask).collect();
-        for reply in asked {
-            all.push(reply.await??);
-        }
-    }
-    Ok(all)
+fn age_of(since: Timestamp) -> String {
+    age(Duration::from_secs(time::now().since(since).as_secs()))
 }
 
-/// The settings of several channels of one node.
-async fn settings_of(node: &Node, target: &Target, infos: &[LogInfo]) -> Result<Vec<Description>> {
+/// Asks the same of several channels of one node.
+async fn ask_each<T, Asked>(
+    target: &Target,
+    infos: &[LogInfo],
+    ask: impl Fn(String) -> Asked,
+) -> Result<Vec<T>>
+where
+    T: Send + 'static,
+    Asked: Future<Output = Result<T, Error>> + Send + 'static,
+{
     let mut all = Vec::new();
     // Requests to a distant node take long.
     for infos in infos.chunks(REQUESTS) {
         let ask = |info: &LogInfo| {
             let partition = Target { remote: target.remote.clone(), name: info.name.clone() };
-            tokio::spawn(node.settings(partition.to_string()))
+            tokio::spawn(ask(partition.to_string()))
         };
         let asked: Vec<_> = infos.iter().map(ask).collect();
         for reply in asked {

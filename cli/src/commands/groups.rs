@@ -27,11 +27,11 @@ pub(super) fn sums<'a>(groups: impl IntoIterator<Item = &'a QueueInfo>) -> Vec<Q
             sum.group.oldest = oldest(sum).into_iter().chain(oldest(part)).min().unwrap_or(Timestamp::MIN);
             // A worker of the channel is one of each partition.
             sum.group.workers = sum.workers.max(part.workers);
-            sum.group.open += part.open;
-            sum.group.waiting += part.waiting;
-            sum.group.done += part.done;
-            sum.group.failed += part.failed;
-            sum.delayed += part.delayed;
+            sum.group.open = sum.open.saturating_add(part.open);
+            sum.group.waiting = sum.waiting.saturating_add(part.waiting);
+            sum.group.done = sum.done.saturating_add(part.done);
+            sum.group.failed = sum.failed.saturating_add(part.failed);
+            sum.delayed = sum.delayed.saturating_add(part.delayed);
         };
         sums.entry(&part.key.cursor).and_modify(add).or_insert_with(|| part.clone());
     }

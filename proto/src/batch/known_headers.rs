@@ -149,7 +149,7 @@ impl<'a> Headers<'a> {
     }
 }
 
-/// What a record does to its key. Code that keeps values matches on this, so that it has to decide on deletions and moves too.
+/// The effect of a record on its key. Code that keeps values matches on this, so that it has to decide on deletions and moves too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Effect {
@@ -171,7 +171,7 @@ impl Effect {
 }
 
 impl BorrowedRecord<'_> {
-    /// What the record does to its key.
+    /// The effect of the record on its key.
     #[doc(hidden)]
     #[must_use]
     pub fn effect(&self) -> Effect {
@@ -196,7 +196,7 @@ impl BorrowedRecord<'_> {
 }
 
 impl Record {
-    /// What the record does to its key.
+    /// The effect of the record on its key.
     #[doc(hidden)]
     #[must_use]
     pub fn effect(&self) -> Effect {

@@ -1,4 +1,4 @@
-//! What a queue says of itself, and what an operator may do beside its workers.
+//! The depth of a queue, and an operator's changes beside its workers.
 
 use std::time::Duration;
 

@@ -22,7 +22,8 @@ impl Places {
     pub(super) fn join(&self) -> Place<'_> {
         let mut places = lock(&self.0);
         let before = places.last_key_value().inspect(|(_, changed)| changed.notify_one());
-        let (number, changed) = (before.map_or(0, |(number, _)| number + 1), Arc::<Notify>::default());
+        let number = before.map_or(0, |(number, _)| number + 1);
+        let changed = Arc::<Notify>::default();
         places.insert(number, Arc::clone(&changed));
         Place { places: self, number, changed }
     }

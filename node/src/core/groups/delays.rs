@@ -59,7 +59,8 @@ impl Delays {
             next = end;
         }
         self.jobs.shrink_to(2 * self.jobs.len());
-        (self.from, self.end) = (position, at(next));
+        self.from = position;
+        self.end = at(next);
     }
 
     /// The first of these records that is not delayed.

@@ -82,7 +82,9 @@ impl Groups {
         let mut delays = lock(&delays);
         let first = log.first();
         delays.update(log, group.position.max(first), now, budget);
-        let (mut deleted, mut delayed, mut oldest) = (0, delays.count(), None);
+        let mut deleted = 0;
+        let mut delayed = delays.count();
+        let mut oldest = None;
         for (jobs, is_put_off) in unfinished {
             let kept = first.0.clamp(jobs.start, jobs.end.max(jobs.start))..jobs.end;
             deleted += kept.start - jobs.start;

@@ -109,7 +109,8 @@ impl Share {
 
     /// Gives back the jobs that the program has no time for, and returns the room.
     fn fit(&mut self, state: &mut State, assign: Assign, now: Instant) -> usize {
-        let (Demand { is_active, asking, keys, gives_up_share }, taken) = (self.demand, state.taken.len());
+        let Demand { is_active, asking, keys, gives_up_share } = self.demand;
+        let taken = state.taken.len();
         let is_slow = state.jobs.front().is_some_and(|job| job.came.plus(IDLE_TIME) <= now);
         if !state.jobs.is_empty() && (!is_active || (is_slow && assign == Assign::Any)) {
             self.turn = if assign == Assign::Any { Turn::Owed } else { Turn::None };
