@@ -50,11 +50,7 @@ async fn a_job_that_a_worker_has_put_off_is_delayed_until_its_time() -> Result<(
     soon.later(Duration::from_secs(1)).await?;
     worker.drain().await?;
     // An autoscaler has to see it come due without a worker.
-    let due = async {
-        while depth(&node).await.unwrap() != [0, 1, 1] {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
+    let due = async { while depth(&node).await.unwrap() != [0, 1, 1] {} };
     tokio::time::timeout(Duration::from_secs(120), due).await.unwrap();
     Ok(())
 }
