@@ -228,11 +228,12 @@ impl World {
         let new_key = self.fresh("key");
         let mut changes = vec![self.draft("ann"), self.draft(&new_key)];
         if self.deletes_keys() {
+            // An empty key stands for a record without one, which no deletion can name.
             let deleted = self
                 .model
                 .records
                 .iter()
-                .rfind(|record| !["ann", "pad"].contains(&&*record.key) && record.value.is_some());
+                .rfind(|record| !["ann", "pad", ""].contains(&&*record.key) && record.value.is_some());
             changes.extend(deleted.map(|record| Record::deletion(&record.key)));
         }
         self.send(&changes)

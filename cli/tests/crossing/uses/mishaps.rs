@@ -21,8 +21,15 @@ fn full_disk(world: &mut World) -> Outcome {
         Err(End::Refused(why)) if world.model.is_sealed || why.contains("DISK_FULL") => {}
         other => return world.wrong(format_args!("a record for a full disk: {other:?}")),
     }
-    let cursor = world.fresh("reader");
-    world.check_channel(&format!("x --cursor {cursor}"))?;
+    let read = |world: &mut World| {
+        let cursor = world.fresh("reader");
+        world.check_channel(&format!("x --cursor {cursor}"))
+    };
+    match read(world) {
+        // On a short volume the cleaning waits for no reader (docs/keys.md). One that is told of a gap reads again.
+        Err(End::Wrong(why)) if world.model.is_map && why.starts_with("exit code 3") => read(world)?,
+        outcome => outcome?,
+    }
     let made_smaller = match world.model.is_map {
         true => world.store(&[Record::deletion("ann")], "netchan send x --delete-key ann"),
         false => world.run("netchan truncate x --before now --yes").map(|_| world.model.truncate()),
@@ -80,7 +87,7 @@ fn workers(world: &mut World) -> Outcome {
         format!("--wait 50s --group {group} -j 2 --retries 1000 --no-retry-exit 1 --retry-delay 1ms");
     world.must(&format!("rm -f stop; web_worker {group} >/dev/null 2>&1 & web=$!"))?;
     // The native worker could do all jobs alone. Neither gets any once an earlier group has sealed the results.
-    if !world.model.is_map && !world.model.records.is_empty() {
+    if !world.model.is_map && world.model.records.iter().any(|record| record.value.is_some()) {
         world.must(&format!(
             "has_answered() {{ all 'x*.*' | grep '\"{group}\"' >/dev/null || is x.results .sealed; }}; soon has_answered"
         ))?;
