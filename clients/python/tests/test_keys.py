@@ -67,7 +67,10 @@ def test_only_the_keys_of_an_append_can_make_it_conflict(api, node, target):
         put(sender, "b", "1")
         assert put(sender, "a", "2", if_keys_unchanged=empty) == 1
         now = lookup.get("a").position
-        for positions in empty, [now, empty], (now, Position(bytes(range(16)), now.epoch, now.offset)):
+        foreign = Position(bytes(range(16)), now.epoch, now.offset)
+        with pytest.raises(netchan.Refused, match="OTHER_LOG"):
+            put(sender, "a", "lost", if_keys_unchanged=(now, foreign))
+        for positions in empty, [now, empty]:
             with pytest.raises(netchan.Conflict, match="a key may have changed") as conflict:
                 put(sender, "a", "lost", if_keys_unchanged=positions)
             assert conflict.value.next == 2
