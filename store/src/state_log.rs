@@ -9,6 +9,7 @@ mod deletions;
 mod marks;
 pub(crate) mod notes;
 mod patterns;
+mod reopen;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -85,7 +86,8 @@ impl Values<'_> {
 #[derive(Clone)]
 pub struct StateLog {
     env: Arc<Env>,
-    log: Log,
+    /// It is replaced after a failure, under the table's lock.
+    log: Arc<Mutex<Log>>,
     table: Arc<Mutex<Table>>,
     /// The owner of this handle syncs after its [changes](Self::change).
     defers_sync: bool,
@@ -99,6 +101,9 @@ struct Table {
     /// Bytes written since the last compaction.
     written: usize,
     is_compacting: bool,
+    /// The log was opened again after a failure, and may lack some of `values`.
+    is_ahead: bool,
+    is_closed: bool,
     cursors: CursorIndex,
     deletions: DeletionsSize,
 }
@@ -110,6 +115,46 @@ impl fmt::Debug for StateLog {
 }
 
 impl Table {
+    /// Applies the changes in a log, and tells the pins of `env` of them.
+    fn replay(&mut self, log: &Log, env: Option<&Env>) -> Result<(), StoreError> {
+        let pins = env.map(|env| &env.pins);
+        let mut from = log.first();
+        while from < log.visible() {
+            let read = match log.read(from, CHUNK) {
+                Ok(read) => read,
+                Err(LogError::Damaged { to, .. }) => {
+                    self.drop_marks();
+                    from = to;
+                    continue;
+                }
+                Err(error) => return Err(store_error(&log.0.dir)(error)),
+            };
+            let mut rest = read.bytes;
+            while let Some(batch) = split_batch(log, &mut rest) {
+                let Ok(batch) = batch else {
+                    tracing::error!(from = from.0, "skipping a damaged batch of the state log");
+                    self.drop_marks();
+                    continue;
+                };
+                for record in batch.records().map_while(Result::ok) {
+                    if let (Some(key), false) = (record.key(), record.payload.is_empty()) {
+                        let value = StateLog::value(&record.payload);
+                        if let Some(pins) = pins {
+                            pins.note(record.offset, key, value);
+                        }
+                        self.set(key, value);
+                    }
+                }
+            }
+            from = read.next;
+            // Otherwise every replayed change would stay in memory until the end.
+            if let Some(pins) = pins {
+                pins.settle(from.min(log.durable()));
+            }
+        }
+        Ok(())
+    }
+
     /// Lost records may have changed them. An outdated mark would make its producer send records twice; without one it gets an error.
     fn drop_marks(&mut self) {
         let marks: Vec<Bytes> = self.values.keys().filter(|key| marks::is_mark_key(key)).cloned().collect();
@@ -146,36 +191,8 @@ impl StateLog {
     ) -> Result<StateLog, StoreError> {
         let log = Log(crate::log::open(env, dir, meta, Past::default())?);
         let mut table = Table { cursors: CursorIndex::new(channels), ..Table::default() };
-        let mut from = log.first();
-        while from < log.visible() {
-            let read = match log.read(from, CHUNK) {
-                Ok(read) => read,
-                Err(LogError::Damaged { to, .. }) => {
-                    table.drop_marks();
-                    from = to;
-                    continue;
-                }
-                Err(error) => return Err(store_error(dir)(error)),
-            };
-            let mut rest = read.bytes;
-            while let Some(batch) = split_batch(&log, &mut rest) {
-                let Ok(batch) = batch else {
-                    tracing::error!(from = from.0, "skipping a damaged batch of the state log");
-                    table.drop_marks();
-                    continue;
-                };
-                for record in batch.records().map_while(Result::ok) {
-                    if let (Some(key), false) = (record.key(), record.payload.is_empty()) {
-                        let value = StateLog::value(&record.payload);
-                        env.pins.note(record.offset, key, value);
-                        table.set(key, value);
-                    }
-                }
-            }
-            from = read.next;
-            // Otherwise every replayed change would stay in memory until the end.
-            env.pins.settle(from.min(log.durable()));
-        }
+        table.replay(&log, Some(env))?;
+        let log = Arc::new(Mutex::new(log));
         Ok(StateLog { env: Arc::clone(env), log, table: Arc::new(Mutex::new(table)), defers_sync: false })
     }
 
@@ -224,14 +241,17 @@ impl StateLog {
     /// Sets `key`, which has at most 64 KiB, durably. Concurrent calls share one sync. Blocks on the disk.
     ///
     /// # Errors
-    /// [`StoreError::Io`]: when the store is opened again, the key may have the old value or the new one. [`StoreError::Closed`].
+    /// [`StoreError::Io`]: after a crash, the key may have the old value or the new one. The next change opens the log again.
+    /// [`StoreError::Closed`].
     pub fn put(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         self.put_all([(key, Some(value))])
     }
 
     /// Sets a key that a crash may lose, and leaves the sync to the committer. Call [`compact_if_due`](Self::compact_if_due) later.
     pub(crate) fn put_hint(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
-        self.set(&mut locked(&self.table), key, Some(value))
+        let mut table = locked(&self.table);
+        let log = self.working_log(&mut table)?;
+        self.set(&log, &mut table, key, Some(value))
     }
 
     /// Removes `key` durably. Blocks on the disk.
@@ -240,7 +260,8 @@ impl StateLog {
     /// As [`StateLog::put`].
     pub fn remove(&self, key: &[u8]) -> Result<(), StoreError> {
         if self.get(key).is_none() {
-            return Ok(());
+            // An earlier removal may have failed after it took the key out of the table.
+            return self.working_log(&mut locked(&self.table)).map(drop);
         }
         self.put_all([(key, None)])
     }
@@ -256,8 +277,9 @@ impl StateLog {
     ) -> Result<(), StoreError> {
         {
             let mut table = locked(&self.table);
+            let log = self.working_log(&mut table)?;
             for (key, value) in changes {
-                self.set(&mut table, key, value)?;
+                self.set(&log, &mut table, key, value)?;
             }
         }
         self.compact_if_due()?;
@@ -272,11 +294,12 @@ impl StateLog {
     ) -> Result<T, E> {
         let decided = {
             let mut table = locked(&self.table);
+            let log = self.working_log(&mut table)?;
             let (decided, changes) = decide(&Values(&table))?;
             let mut next = Some(changes);
             while let Some(changes) = next {
                 for (key, value) in &changes {
-                    self.set(&mut table, key, value.as_deref())?;
+                    self.set(&log, &mut table, key, value.as_deref())?;
                 }
                 next = Values(&table).next_excess().or_else(|| Values(&table).next_excess_deletion());
             }
@@ -289,34 +312,22 @@ impl StateLog {
         Ok(decided)
     }
 
-    fn set(&self, table: &mut Table, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
-        let offset = self.append(key, value)?;
+    fn log(&self) -> Log {
+        locked(&self.log).clone()
+    }
+
+    fn set(&self, log: &Log, table: &mut Table, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+        let offset = append(log, key, value)?;
         self.env.pins.note(offset, key, value);
         table.set(key, value);
         Ok(())
     }
 
-    fn append(&self, key: &[u8], value: Option<&[u8]>) -> Result<Offset, StoreError> {
-        let mut payload = vec![if value.is_some() { SET } else { REMOVED }];
-        payload.extend_from_slice(value.unwrap_or_default());
-        let record = RecordRef { payload: &payload, key: Some(key), headers: &[] };
-        loop {
-            match self.log.append(&record) {
-                Ok(offset) => return Ok(offset),
-                Err(AppendError::Full) => drop(self.sync_log()?),
-                Err(AppendError::Closed) => return Err(StoreError::Closed),
-                Err(error) => return Err(log_unusable(&self.log.0.dir, error)),
-            }
-        }
-    }
-
-    fn sync_log(&self) -> Result<Offset, StoreError> {
-        self.log.sync().map_err(store_error(&self.log.0.dir))
-    }
-
     /// Makes all changes durable.
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
-        let durable = self.sync_log()?;
+        // The caller's changes may be in a log that has been replaced since. They count once the new one has caught up.
+        let log = self.working_log(&mut locked(&self.table))?;
+        let durable = sync(&log)?;
         self.env.pins.settle(durable);
         Ok(())
     }
@@ -327,9 +338,10 @@ impl StateLog {
         if table.is_compacting || before <= table_sizes().state_log.max(bytes * COMPACT_FACTOR) {
             return Ok(());
         }
+        let log = self.working_log(&mut table)?;
         table.is_compacting = true;
         drop(table);
-        let compacted = self.compact();
+        let compacted = self.compact(&log);
         let mut table = locked(&self.table);
         table.is_compacting = false;
         compacted?;
@@ -340,27 +352,28 @@ impl StateLog {
 
     /// Begins a new segment with all current values, and removes the older ones once it is durable. A key that changes meanwhile gets
     /// into that segment by the change.
-    fn compact(&self) -> Result<(), StoreError> {
-        self.sync_log()?;
-        let from = self.log.0.roll();
+    fn compact(&self, log: &Log) -> Result<(), StoreError> {
+        sync(log)?;
+        let from = log.0.roll();
         let mut last = None;
-        while let Some(key) = self.copy_slice(last.as_deref())? {
+        while let Some(key) = self.copy_slice(log, last.as_deref())? {
             last = Some(key);
             // This gives the waiting changes their turn.
-            self.sync_log()?;
+            sync(log)?;
         }
         // A key that was removed before its slice is in no new segment, so that removal must be durable.
-        self.sync_log()?;
-        self.log.0.remove_before(from);
+        sync(log)?;
+        debug_assert!(from <= log.durable(), "the values are removed before their copies are durable");
+        log.0.remove_before(from);
         Ok(())
     }
 
     /// Appends the next keys again, and returns the last of them.
-    fn copy_slice(&self, after: Option<&[u8]>) -> Result<Option<Bytes>, StoreError> {
+    fn copy_slice(&self, log: &Log, after: Option<&[u8]>) -> Result<Option<Bytes>, StoreError> {
         self.read(|values| {
             let mut last = None;
             for (key, value) in values.scan_after(&[], after).take(COMPACT_SLICE) {
-                self.append(key, Some(value))?;
+                append(log, key, Some(value))?;
                 last = Some(key);
             }
             Ok(last.cloned())
@@ -368,8 +381,27 @@ impl StateLog {
     }
 
     pub(crate) fn close(&self) {
-        self.log.0.close();
+        locked(&self.table).is_closed = true;
+        self.log().0.close();
     }
+}
+
+fn append(log: &Log, key: &[u8], value: Option<&[u8]>) -> Result<Offset, StoreError> {
+    let mut payload = vec![if value.is_some() { SET } else { REMOVED }];
+    payload.extend_from_slice(value.unwrap_or_default());
+    let record = RecordRef { payload: &payload, key: Some(key), headers: &[] };
+    loop {
+        match log.append(&record) {
+            Ok(offset) => return Ok(offset),
+            Err(AppendError::Full) => drop(sync(log)?),
+            Err(AppendError::Closed) => return Err(StoreError::Closed),
+            Err(error) => return Err(log_unusable(&log.0.dir, error)),
+        }
+    }
+}
+
+fn sync(log: &Log) -> Result<Offset, StoreError> {
+    log.sync().map_err(store_error(&log.0.dir))
 }
 
 /// Splits the first batch off `rest`, whose headers are intact. The inner error is a damaged body.

@@ -157,17 +157,30 @@ impl StateLog {
         now: Timestamp,
         offset_of: impl Fn(&Position) -> Offset,
     ) -> Result<(), StoreError> {
-        let mut number = 0;
-        let added = self.change(|values| {
+        let entry = |values: &Values<'_>| {
             // With the time in it, the number is new also after an older copy of the data was restored.
-            number = (values.last_deletion() + 1).max(u64::try_from(now.0 / 1_000).unwrap_or(0));
+            let number = (values.last_deletion() + 1).max(u64::try_from(now.0 / 1_000).unwrap_or(0));
             let prefix = prefix_of(&deletion.name);
             let cursors = values.scan(&prefix).filter_map(|(key, value)| {
                 let cursor = decode_cursor(key, value)?.info;
                 Some((cursor.key.cursor, offset_of(&cursor.position.of(deletion.log)?)))
             });
-            Ok(((), vec![(key_of(number), Some(encode(deletion, cursors)))]))
+            (number, encode(deletion, cursors))
+        };
+        let mut number = 0;
+        let added = self.change(|values| {
+            let value;
+            (number, value) = entry(values);
+            Ok(((), vec![(key_of(number), Some(value))]))
         });
+        // The log goes all the same, and receivers that are away have only this entry to learn of it.
+        if added.is_err() && self.get(&key_of(number)).is_none() {
+            self.set_after_failure(|values| {
+                let value;
+                (number, value) = entry(values);
+                (key_of(number), value)
+            });
+        }
         if self.get(&key_of(number)).is_some() {
             deletion.number = number;
         }

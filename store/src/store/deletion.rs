@@ -49,8 +49,8 @@ impl Store {
         };
         let exists = |deletion: &Deletion| self.log_id(&deletion.name) == deletion.log;
         let mut page = self.0.state.read(|values| values.deletions(asked, last, visible));
-        // A store that cannot be written has not taken back what a crash has interrupted.
-        page.deletions.retain(|deletion| !(self.0.env.is_read_only && exists(deletion)));
+        // A store that cannot be written has not taken back a deletion that has failed, or that a crash has interrupted.
+        page.deletions.retain(|deletion| !exists(deletion));
         page
     }
 
@@ -91,7 +91,7 @@ impl Store {
             let offset_of = |at: &Position| log.as_ref().map_or(at.offset, |log| log.0.resume_offset(at));
             self.0.state.add_deletion(deletion, self.0.env.options.clock.now(), offset_of)
         };
-        // A full disk must still delete.
+        // A full or failing disk must still delete.
         let listed = if is_listed { Ok(()) } else { list(&mut deletion) };
 
         let (disk, id, name) = (&*self.0.env.disk, slot.meta.id, &slot.meta.name);

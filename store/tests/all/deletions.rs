@@ -152,3 +152,22 @@ fn many_cursors_do_not_make_the_list_large() {
     let bytes: usize = store.state().scan(b"deleted/").iter().map(|(_, value)| value.len()).sum();
     assert!((8_000_000..=8 << 20).contains(&bytes), "{bytes}");
 }
+
+// NC-REM-012
+#[test]
+fn a_deletion_is_listed_although_the_state_log_cannot_be_opened_again() {
+    let disk = SimDisk::new(1);
+    let clock = HandClock::default();
+    let store = open_at(&disk, &clock);
+    fill_three(&store, "a/1");
+    disk.fail_sync(1);
+    store.state().put(b"key", b"lost").unwrap_err();
+    // No descriptor is left for opening the state log, and the deletion needs none.
+    disk.set_max_open_files(0);
+    store.delete(&name("a/1")).unwrap();
+    disk.set_max_open_files(usize::MAX);
+    assert_eq!(page(&store, "a/*", Some(Deletions::BEGINNING)).deletions.len(), 1);
+    store.state().put(b"key", b"kept").unwrap();
+    disk.lose_all();
+    assert_eq!(page(&open_at(&disk, &clock), "a/*", Some(Deletions::BEGINNING)).deletions.len(), 1);
+}

@@ -140,3 +140,31 @@ fn changes_during_a_compaction_of_many_keys_are_kept() {
     disk.lose_all();
     assert!(open(&disk).state().scan(b"") == expected);
 }
+
+/// NC-DSK-073
+#[test]
+fn the_next_change_after_a_failed_write_or_sync_is_durable_with_all_before_it() {
+    let failures: [fn(&SimDisk, u64); 2] = [SimDisk::fail_sync, SimDisk::fail_write];
+    for (seed, fail) in failures.into_iter().enumerate() {
+        // A second failure meets the log while it is opened again.
+        for second in 0..4 {
+            let disk = SimDisk::new(seed as u64);
+            let store = open(&disk);
+            let state = store.state();
+            state.put_all([(&b"kept"[..], Some(&b"1"[..])), (b"removed", Some(b"2"))]).unwrap();
+            fail(&disk, 1);
+            state.put_all([(&b"removed"[..], None), (b"set", Some(&[3; 2000][..]))]).unwrap_err();
+            if second > 0 {
+                fail(&disk, second);
+                let _ = state.put(b"later", b"4");
+                fail(&disk, u64::MAX);
+            }
+            state.remove(b"removed").unwrap();
+            state.put(b"later", b"5").unwrap();
+            let expected = state.scan(b"");
+            assert!(state.get(b"kept").is_some() && state.get(b"removed").is_none());
+            disk.lose_all();
+            assert_eq!(open(&disk).state().scan(b""), expected, "failure {seed}, then {second}");
+        }
+    }
+}
