@@ -12,7 +12,7 @@ use netchan_proto::{
 
 use super::cache::CountedBytes;
 use super::claims::Claims;
-use super::epochs::{Epochs, number_at};
+use super::epochs::{Epochs, number_after};
 use super::keys::Recent;
 use super::log_clock::LogClock;
 use super::producers::Producers;
@@ -344,8 +344,9 @@ impl State {
     pub(super) fn begin_epoch(&mut self, clock: &dyn Clock) {
         if !self.has_own_epoch {
             self.has_own_epoch = true;
-            let by_age = self.created_before.map_or(Epoch(0), |created| number_at(created, clock.now()));
-            let next = Epoch(self.epochs.last().0.saturating_add(1)).max(by_age);
+            let last = self.epochs.last();
+            let first = Epoch(last.0.saturating_add(1));
+            let next = self.created_before.map_or(first, |created| number_after(last, created, clock.now()));
             self.epochs.note(next, self.queued);
         }
     }
@@ -462,6 +463,7 @@ impl State {
     }
 
     pub(super) fn set_written(&mut self, end: Offset, time: Timestamp, wake: &mut Vec<Waker>) {
+        debug_assert!(end <= self.queued, "{end} is written, but only {} is queued", self.queued);
         if end > self.written {
             self.written = end;
             self.written_time = time;
@@ -470,6 +472,7 @@ impl State {
     }
 
     pub(super) fn set_durable(&mut self, end: Offset, wake: &mut Vec<Waker>) {
+        debug_assert!(end <= self.written, "{end} is durable, but only {} is written", self.written);
         if end > self.durable {
             self.durable = end;
             if end == self.written {
