@@ -202,11 +202,13 @@ impl Journal {
     /// file. The entries may be on the disk all the same, so they stay pending.
     pub(crate) fn commit(&self, entries: Vec<(LogId, Entry)>, now: Timestamp) -> (bool, Option<Duration>) {
         let files = &mut *locked(&self.files);
+        debug_assert!(files.is_consistent(), "the journal's files are in no state of the drawing");
         let open = files.current.as_mut().and_then(|file| Some((file.open(&*self.disk).ok()?, file)));
         let Some((open, file)) = open else {
             self.has_room.store(false, Ordering::Relaxed);
             return (false, None);
         };
+        debug_assert!(locked(&self.pending).precedes(&entries), "a place in a segment is used twice");
         let is_first = !file.has_rounds();
         let (bytes, entries) = format::encode_round(file.salt(), entries);
         locked(&self.pending).current.extend(entries);
@@ -245,7 +247,12 @@ impl Journal {
     fn rotate(&self, files: &mut Files) {
         if let Some(spare) = files.spare.take() {
             files.used = files.current.replace(spare);
-            locked(&self.pending).close_current();
+            let mut pending = locked(&self.pending);
+            debug_assert!(
+                pending.earlier.is_empty(),
+                "a file is used again before its entries are written back"
+            );
+            pending.close_current();
         }
     }
 
@@ -292,6 +299,7 @@ impl Journal {
     fn checkpoint(&self, now: Timestamp, restore: Restore<'_>) -> Result<(), StoreError> {
         let (used, salt) = {
             let mut files = locked(&self.files);
+            debug_assert!(files.is_consistent(), "the journal's files are in no state of the drawing");
             if !files.may_exist || files.spare.is_some() {
                 return Ok(());
             }
@@ -323,6 +331,10 @@ impl Journal {
         written?;
         self.counters.checkpoint_done();
         let Some(mut file) = used else {
+            debug_assert!(
+                locked(&self.pending).current.is_empty(),
+                "files are removed whose entries are nowhere else"
+            );
             files::remove(&*self.disk)?;
             locked(&self.files).may_exist = false;
             return Ok(());
@@ -338,6 +350,11 @@ impl Journal {
 }
 
 impl Files {
+    fn is_consistent(&self) -> bool {
+        let others = usize::from(self.spare.is_some()) + usize::from(self.used.is_some());
+        if self.current.is_some() { self.may_exist && others <= 1 } else { others == 0 }
+    }
+
     /// Gives both files up. They are removed after the next checkpoint.
     fn abandon(&mut self) {
         (self.current, self.spare, self.used) = (None, None, None);
@@ -362,6 +379,14 @@ impl Files {
 }
 
 impl Pending {
+    /// Returns true if each of these entries lies after all pending ones of its log.
+    fn precedes(&self, entries: &[(LogId, Entry)]) -> bool {
+        entries.iter().all(|(log, entry)| {
+            let last = self.current.of(*log).last().or(self.earlier.of(*log).last());
+            last.is_none_or(|last| (last.segment, last.end()) <= (entry.segment, entry.pos))
+        })
+    }
+
     fn close_current(&mut self) {
         let current = std::mem::take(&mut self.current);
         Arc::make_mut(&mut self.earlier).append(current);

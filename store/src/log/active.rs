@@ -268,6 +268,7 @@ impl Writer {
     /// Closes the segment, all of which is durable, and begins the next.
     pub(super) fn roll(&mut self, log: &LogCore, now: Timestamp) -> Result<(), WriteFailure> {
         self.complete_recovery(log)?;
+        debug_assert!(self.durable == self.written, "a segment is closed with records that are not durable");
         if self.allocated > self.pos {
             let file = self.open_file(log)?;
             file.set_len(self.pos).map_err(retryable("cutting the reserved space of"))?;

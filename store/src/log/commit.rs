@@ -11,7 +11,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use netchan_proto::batch::{BatchBuilder, Stamp, header_crc};
-use netchan_proto::{Durability, Epoch, Timestamp};
+use netchan_proto::{Durability, Epoch, Offset, Timestamp};
 
 use super::committer::{CommitTarget, Effort, Timer};
 use super::handle::LogCore;
@@ -306,6 +306,9 @@ impl Writer {
         now: Timestamp,
     ) -> Result<(), WriteFailure> {
         let Some(last) = batches.last() else { return Ok(()) };
+        debug_assert!(!self.is_stopped, "a log that has failed is written again");
+        debug_assert!(continues(batches, self.written), "the batches do not continue at {}", self.written);
+        debug_assert!(self.durable <= self.written, "more is durable than was written");
         let end = last.header.next_offset();
         let mut parts: Vec<IoSlice<'_>> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
@@ -341,6 +344,7 @@ impl Writer {
     }
 
     pub(super) fn sync(&mut self, log: &LogCore) -> Result<(), WriteFailure> {
+        debug_assert!(!self.is_stopped, "a failed sync is tried again");
         // The file is open: an eviction syncs it before it closes it.
         let Some(file) = &self.file else {
             return Err(fatal("syncing")(io::Error::other("the file was closed before its sync")));
@@ -373,6 +377,14 @@ impl Writer {
     pub(super) fn publish(&self, log: &LogCore, batches: &mut Vec<StoredBatch>) {
         let mut wake = Vec::new();
         let tail_limit = log.env.cache.tail_limit();
+        debug_assert!(
+            batches.is_empty() || self.options.durability != Durability::Sync || self.durable == self.written,
+            "records are shown to readers before their sync"
+        );
+        debug_assert!(
+            batches.last().is_none_or(|last| last.header.next_offset() == self.written),
+            "the tail in memory would end elsewhere than the log"
+        );
         let mut state = locked(&log.state);
         state.set_written(self.written, self.last_time, &mut wake);
         let awaits_upload = log.env.is_safe() && self.durable == self.written && self.durable > state.durable;
@@ -440,6 +452,17 @@ impl Writer {
     fn describe(&self, failure: &WriteFailure) -> Arc<str> {
         format!("{} {}: {}", failure.action, self.segment.path, failure.source).into()
     }
+}
+
+/// Returns true if the batches follow each other from `next` on, and their epochs and times do not go back.
+fn continues(batches: &[StoredBatch], next: Offset) -> bool {
+    let follows = |pair: &[StoredBatch]| {
+        let (earlier, later) = (&pair[0].header, &pair[1].header);
+        earlier.next_offset() == later.base_offset
+            && earlier.epoch <= later.epoch
+            && earlier.last_time() <= later.last_time()
+    };
+    batches.first().is_none_or(|first| first.header.base_offset == next) && batches.windows(2).all(follows)
 }
 
 /// Writes as many whole pieces as `parts` have, and starts their writeback. Returns the number of parts written, and their end.

@@ -222,6 +222,7 @@ impl LogCore {
         if !state.segments.first().is_some_and(|first| Arc::ptr_eq(first, oldest)) {
             return false;
         }
+        debug_assert!(state.segments.len() > 1, "the newest segment is removed");
         state.segments.remove(0);
         let (first, base) = (state.first(), state.segments[0].base);
         state.changed(&mut wake);

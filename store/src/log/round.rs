@@ -98,6 +98,10 @@ impl Writer {
 
     /// Acknowledges the batches. If the journal has failed, syncs the log's own file first.
     fn finish_round(&mut self, log: &LogCore, mut written: Written, is_durable: bool, now: Timestamp) {
+        debug_assert!(
+            written.batches.first().is_some_and(|first| first.header.base_offset == self.durable),
+            "the journal would have to cover records from before the round"
+        );
         if is_durable {
             self.unsynced_since = None;
             self.note_synced(log);

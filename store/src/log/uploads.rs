@@ -60,6 +60,7 @@ impl Env {
 impl Writer {
     /// Notes that all that is written was synced.
     pub(super) fn note_synced(&mut self, log: &LogCore) {
+        debug_assert!(self.unsynced_since.is_none(), "records count as durable before their sync");
         self.durable = self.written;
         self.ticket = log.env.report_synced(&self.segment, self.pos);
     }
