@@ -2,7 +2,7 @@
 
 use netchan_proto::filter::is_json;
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Settings};
+use netchan_proto::{AsRecord, ChannelName, ErrorCode, NewRecord, Offset, Record, RecordRef, Settings};
 use netchan_store::{AppendError, Log, LogOptions, Retention};
 
 use super::error_frame::error_frame;
@@ -97,12 +97,18 @@ pub(super) fn beside(
     open().map_err(error_frame)
 }
 
-/// Appends a record, when the log has room for it.
+/// Appends a record, once the log's queue has room for it.
 pub(super) fn append(log: &Log, record: &RecordRef<'_>) -> Result<(), ErrorFrame> {
     loop {
         match log.append(record) {
             Ok(_) => return Ok(()),
-            Err(AppendError::Full) => drop(log.sync().map_err(error_frame)?),
+            Err(AppendError::Full) => {
+                // A channel that blocks its senders may stay full for good. The worker waits for that, and not this thread.
+                if let Some(why) = log.shortage() {
+                    return Err(ErrorFrame::new(ErrorCode::DISK_FULL, format!("{}: {why}", log.name())));
+                }
+                log.sync().map_err(error_frame)?;
+            }
             Err(error) => return Err(error_frame(error)),
         }
     }

@@ -77,7 +77,7 @@ impl WorkOrder {
         worked.is_finished = group.is_finished();
         if worked.is_finished && are_all_finished(node, group.log()) {
             // There will be no more results.
-            with_results(node, group, None, |results| results.seal().map_err(error_frame))?;
+            with_results(node, group, None, seal_if_allowed)?;
         }
         Ok(worked)
     }
@@ -166,6 +166,14 @@ impl WorkOrder {
         }
         group.put_back(self.worker, jobs);
         Ok(())
+    }
+}
+
+/// Results that can never be sealed stay open. The jobs are done all the same.
+fn seal_if_allowed(results: &Log) -> Result<(), ErrorFrame> {
+    match results.seal() {
+        Ok(_) | Err(LogError::Unsealable) => Ok(()),
+        Err(error) => Err(error_frame(error)),
     }
 }
 

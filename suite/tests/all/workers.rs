@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use netchan_node::api::prelude::{ErrorKind, NewRecord, Start};
+use netchan_node::api::prelude::{ErrorKind, Event, NewRecord, Retention, Settings, Start, WhenFull};
 use netchan_node::api::{Job, Worker, WorkerBuilder};
 use netchan_node::{Node, NodeBuilder};
 use netchan_smol::Smol;
@@ -95,6 +95,37 @@ fn workers_share_the_jobs_and_their_results_are_kept<Rt: TestRuntime>() {
     assert_eq!(seen.iter().map(|(_, job)| *job).collect::<BTreeSet<_>>(), (0..500).collect());
     let results: BTreeSet<_> = rig.received("jobs.results").into_iter().collect();
     assert_eq!(results, (0..500).map(|job| (job.to_string(), format!("{job} done"))).collect());
+}
+
+fn results_that_cannot_be_sealed_stay_open<Rt: TestRuntime>() {
+    let rig = Rig::<Rt>::start();
+    Rt::wait(|| rig.node.create("jobs.results", Settings::default().unsealable(true))).unwrap();
+    Rt::seal(&rig.send("jobs", 3)).unwrap();
+    let worker = rig.worker("jobs", |worker| worker);
+    Rt::wait(move || worker.run(1, |_| async { Ok::<_, String>("done") })).unwrap();
+    let results = Rt::wait(|| rig.node.info("jobs.results")).unwrap();
+    assert_eq!((results.next.0, results.sealed), (3, false));
+}
+
+fn a_worker_is_told_of_results_that_block_and_goes_on_once_they_have_room<Rt: TestRuntime>() {
+    let rig = Rig::<Rt>::start();
+    let retention = Retention { ceiling: Some(1 << 20), when_full: WhenFull::Block, ..Retention::default() };
+    Rt::wait(|| rig.node.create("jobs.results", Settings::default().retention(retention))).unwrap();
+    Rt::seal(&rig.send("jobs", 8)).unwrap();
+    let worker = Arc::new(rig.worker("jobs", |worker| worker));
+    let working = Arc::clone(&worker);
+    let answering = std::thread::spawn(move || {
+        while let Some(job) = next(&working) {
+            // The answer fails with its stream, and the job then comes again.
+            let _ = Rt::wait(move || job.done_with(vec![b'x'; 300 << 10]));
+        }
+    });
+    let is_told = |event| matches!(event, Event::Lost { why, .. } if why.kind() == ErrorKind::DiskFull);
+    while !is_told(Rt::wait(|| worker.next_event()).unwrap()) {}
+    Rt::wait(|| rig.node.change("jobs.results", Settings::default().ceiling(None))).unwrap();
+    answering.join().unwrap();
+    let jobs: BTreeSet<_> = rig.received("jobs.results").into_iter().map(|(job, _)| job).collect();
+    assert_eq!(jobs.len(), 8);
 }
 
 /// NC-WRK-021, NC-WRK-022: also one that panics.
@@ -306,6 +337,8 @@ macro_rules! on_each_runtime {
 
 on_each_runtime! {
     workers_share_the_jobs_and_their_results_are_kept
+    results_that_cannot_be_sealed_stay_open
+    a_worker_is_told_of_results_that_block_and_goes_on_once_they_have_room
     a_job_without_an_answer_goes_to_another_worker_and_is_dead_in_the_end
     a_caller_gets_the_result_of_its_job
 }

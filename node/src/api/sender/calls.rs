@@ -241,7 +241,7 @@ impl Sender {
     /// Sends a job to the [workers](crate::api::worker) of the channel, and waits for the result of the one that gets it.
     ///
     /// # Errors
-    /// [`ErrorKind::JobFailed`] if it has failed too often, or its result is gone; [`ErrorKind::TimedOut`];
+    /// [`ErrorKind::JobFailed`] if it has failed too often, the channel has refused it, or its result is gone; [`ErrorKind::TimedOut`];
     /// [`ErrorKind::Unreachable`] if the connection was lost and the job is not [stored](Call::in_memory): whether it is done
     /// is unknown then. A stored job is found again, and its result returned, also after a restart of the node.
     ///
