@@ -148,6 +148,7 @@ impl PatternCore {
             }
             Some(channel) => {
                 (channel.log, channel.round) = (log, round);
+                channel.log_of_cursor = None;
                 if matches!(channel.state, ChannelState::Queued(Start::Resume(_)) | ChannelState::Idle(_)) {
                     self.events.push(Event::Recreated { channel: name.clone() });
                 }

@@ -151,7 +151,8 @@ impl PatternCore {
     /// Notes that the log of a channel is gone, which is about to be forgotten or replaced. `position` is that of its stream, if it had one.
     pub(super) fn note_gone(&mut self, name: &ChannelName, stream: Option<(Start, Option<Position>)>) {
         let Some(channel) = self.channels.get(name).filter(|_| self.reports.is_some()) else { return };
-        let wants_more = self.options.until.is_none() && (self.options.follow || self.keeps_place());
+        // A receiver that keeps its place reports each deletion once, so its report has to speak for its later runs too.
+        let wants_more = (self.options.follow && self.options.until.is_none()) || self.keeps_place();
         let (start, position) = match (&channel.state, stream) {
             (_, Some((start, position))) => (Some(start), position),
             (ChannelState::Queued(start), _) => (Some(*start), self.position_of(channel)),
@@ -185,11 +186,20 @@ impl PatternCore {
         self.stays_connected() || self.reports.as_ref().is_some_and(|reports| reports.resumes)
     }
 
-    /// A cursor was found in an earlier log of its channel. If the list may lack that log, this is the last chance to report it.
+    /// Notes the log of a channel's cursor. If that is an earlier one which the list may lack, this is the last chance to report it.
     pub(super) fn on_cursor_in(&mut self, name: &ChannelName, log: LogId) {
-        let is_earlier = self.channels.get(name).is_some_and(|it| it.is_initial && it.log != log);
+        let Some(channel) = self.channels.get_mut(name).filter(|it| it.is_initial && it.log != log) else {
+            return;
+        };
         let incomplete = self.reports.as_mut().and_then(|reports| reports.incomplete.as_mut());
-        if is_earlier && incomplete.is_some_and(|reported| reported.insert(log)) {
+        if incomplete.is_some_and(|reported| reported.insert(log)) {
+            channel.log_of_cursor = Some(log);
+        }
+    }
+
+    /// A stream has shown that the channel is still the listed log. Until then, its cursor could have been in a later one.
+    pub(super) fn report_log_of_cursor(&mut self, name: &ChannelName) {
+        if let Some(log) = self.channels.get_mut(name).and_then(|channel| channel.log_of_cursor.take()) {
             self.pending.push_back(Next::Error(self.reconnect.name_peer(deleted(name, log, false))));
         }
     }
@@ -234,8 +244,8 @@ impl PatternCore {
                     }
                 }
                 State::Asking(_) => return,
-                // Until then it is not known which of the saved positions are in deleted logs.
-                State::Telling { .. } | State::Closing if !self.is_listed => return,
+                // Until the channels are listed, it is not known which of the positions are in deleted logs.
+                State::Telling { .. } | State::Closing if !self.is_listed || self.is_listing => return,
                 State::Telling { missed: missed @ Some(_), .. } => {
                     let (errors, place) = ([deletion::missed(&self.options.pattern)].into(), missed.take());
                     reports.report = Some(Report { errors, log: None, place });
@@ -312,8 +322,7 @@ impl PatternCore {
     fn would_have_read(&self, name: &ChannelName, log: LogId) -> bool {
         // A position in a later log shows that an earlier run has passed this one.
         // A known log that is gone itself may be an earlier one, which a restore has taken away.
-        let exists =
-            |known: &&MatchingChannel| known.recreated.is_none() && (known.is_listed || self.is_listing);
+        let exists = |known: &&MatchingChannel| known.recreated.is_none() && known.is_listed;
         let is_passed =
             self.channels.get(name).filter(exists).is_some_and(|later| self.position_of(later).is_some());
         (self.options.follow || self.keeps_place())

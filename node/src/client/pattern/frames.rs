@@ -139,6 +139,7 @@ impl PatternCore {
                 self.end_channel(slot, true, now);
                 return true;
             }
+            (Frame::Opened(..), _) => self.report_log_of_cursor(&name),
             (Frame::Reply(_, Reply::Cursor(cursor)), _) if active.subscription.needs_cursor() => {
                 cursor.position.only().into_iter().for_each(|at| self.on_cursor_in(&name, at.log));
             }

@@ -29,6 +29,8 @@ pub(super) struct MatchingChannel {
     /// Where it ends, if the node has announced that since the last WATCH_ENDS.
     pub(super) end: Option<End>,
     pub(super) was_idle: bool,
+    /// Another log in which its cursor was found, until that is reported as deleted.
+    pub(super) log_of_cursor: Option<LogId>,
     /// The round of deletions that has to be reported before its first record.
     pub(super) round: u64,
 }
@@ -65,6 +67,7 @@ impl MatchingChannel {
             paused: None,
             end: None,
             was_idle: false,
+            log_of_cursor: None,
             round,
         }
     }

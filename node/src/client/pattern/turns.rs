@@ -57,6 +57,7 @@ impl PatternCore {
         let Some(channel) = self.channels.get_mut(&name) else { return false };
         if let Some(log) = channel.recreated.take() {
             (channel.log, channel.has_joined, channel.round) = (log, false, round);
+            channel.log_of_cursor = None;
             channel.state = ChannelState::Queued(later_start);
         } else {
             channel.state = ChannelState::Queued(subscription.position().map_or(start, Start::Resume));
