@@ -178,9 +178,10 @@ impl<Rt: Runtime> Push<Rt> {
         if lane.follows_others() {
             let found =
                 "it has records that this push does not know, as after a restore of this channel alone";
-            if let (Some(name), Some(_)) = (&self.cursor, cursor) {
-                // There it holds back what the hub may lack, and still shows that records were pushed.
-                self.reset_cursor(log, Offset(1)).await;
+            if let (Some(name), Some(cursor)) = (&self.cursor, cursor) {
+                // There it holds back what the hub may lack, and still shows that records were pushed. A mere offset could hit a
+                // later log of this name, whose first record would then count as pushed.
+                self.reset_cursor(log, Start::Resume(Position { offset: Offset(1), ..cursor })).await;
                 return Err(other_records(format!(
                     "{found}; to push {} again, delete this copy, or the cursor {name}",
                     log.name

@@ -121,7 +121,7 @@ impl<Rt: Runtime> Push<Rt> {
         // One that is left from a deleted channel of this name would hold nothing back.
         let position = found.and_then(|it| it.position.only()).filter(|at| at.log == log.id);
         if position.is_none() {
-            self.reset_cursor(log, Offset::ZERO).await;
+            self.reset_cursor(log, Start::ZERO).await;
         }
         position.filter(|at| at.offset > Offset::ZERO)
     }
@@ -137,12 +137,10 @@ impl<Rt: Runtime> Push<Rt> {
     }
 
     /// Moves the log's cursor back, and forgets what the hub had.
-    pub(super) async fn reset_cursor(&self, log: &LogInfo, to: Offset) {
+    pub(super) async fn reset_cursor(&self, log: &LogInfo, to: Start) {
         let Some(cursor) = self.cursor.clone() else { return };
         lock(&self.progress).logs.remove(&log.id);
-        self.tolerate(
-            self.set_cursor(CursorKey { channel: log.name.clone(), cursor }, Start::Offset(to)).await,
-        );
+        self.tolerate(self.set_cursor(CursorKey { channel: log.name.clone(), cursor }, to).await);
     }
 
     /// Moves the log's cursor to what the hub has, which may be backwards.

@@ -120,7 +120,9 @@ impl<Rt: Runtime> Copies<Rt> {
         let earlier = std::mem::replace(&mut self.known, logs.iter().map(|log| log.id).collect());
         self.waiting.retain(|log| listed.contains(&log.id));
         let (push, before) = (Arc::clone(&self.push), self.waiting.len());
-        self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id)));
+        // A list leaves out a log that cannot be opened for the moment. Its copy goes on, and a second one would fight with that.
+        let is_running = |log: &LogInfo| self.running.iter().any(|(id, _)| *id == log.id);
+        self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id) && !is_running(log)));
         self.listing = None;
         if push.options.follows {
             if (before + self.running.len()..self.waiting.len() + self.running.len())
