@@ -12,7 +12,8 @@ use std::{fmt, io};
 use bytes::BytesMut;
 use netchan_proto::conn::Outbound;
 use netchan_proto::{Instant, Side};
-use netchan_store::StoreOptions;
+use netchan_store::bucket::{BucketOptions, Replica};
+use netchan_store::{Store, StoreOptions};
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::core::config::NodeConfig;
@@ -334,6 +335,18 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     #[doc(hidden)]
     fn open_directory(dir: &Path, options: StoreOptions) -> Result<Location, Error> {
         location::find(dir, options)
+    }
+
+    /// Ties a data directory to its bucket. `None`: another process has it. A simulation drives the replica itself.
+    #[doc(hidden)]
+    fn start_replica(dir: &Path, bucket: &BucketOptions) -> Result<Option<Arc<Replica>>, Error> {
+        location::start_replica(dir, bucket)
+    }
+
+    /// Opens the store of a bucket's owner. A simulation runs its commits itself.
+    #[doc(hidden)]
+    fn open_owned_store(replica: &Replica, options: StoreOptions) -> Result<Store, Error> {
+        Ok(replica.open_store(options)?)
     }
 
     /// Lets a simulation set the clock, and a new seed at each call.

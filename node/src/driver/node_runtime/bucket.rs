@@ -19,7 +19,6 @@ use netchan_store::StoreError;
 use netchan_store::bucket::{BucketError, BucketRole, Replica};
 
 use super::{repeat, was_shut_down};
-use crate::core::location;
 use crate::core::node::NodeCore;
 use crate::driver::tasks::Waiters;
 use crate::driver::{NodeRuntime, Runtime};
@@ -88,7 +87,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Returns `None` if another program has the data directory. Blocks; the caller has the turn.
     fn start_replica(&self) -> Result<Option<Arc<Replica>>, Error> {
         let bucket = self.settings.bucket.as_ref().filter(|_| !self.is_closing());
-        location::start_replica(self.data_dir()?, bucket.ok_or_else(was_shut_down)?)
+        Rt::start_replica(self.data_dir()?, bucket.ok_or_else(was_shut_down)?)
     }
 
     /// Starts the next replica. Pending while another program has the data directory. Blocks.
@@ -214,7 +213,7 @@ fn open_store<Rt: Runtime>(runtime: &Weak<NodeRuntime<Rt>>, replica: Arc<Replica
     let turn = Arc::clone(&alive(runtime)?.directory.turn);
     let _turn = lock(&turn);
     let options = alive(runtime)?.settings.store.clone();
-    let store = replica.open_store(options)?;
+    let store = Rt::open_owned_store(&replica, options)?;
     let prepared = alive(runtime).and_then(|runtime| Ok((runtime.new_node(Some(store.clone()))?, runtime)));
     let (node, runtime) = prepared.inspect_err(|_| store.close())?;
     let (node, follower) = (node.with_replica(replica), runtime.node());
