@@ -1,3 +1,3 @@
 # A commit moves its cursor one record too far.
 # in store/src
-/pub fn commit(/,/^    }/ s/= (position\.clone(), now)/= (Position { offset: to.offset.plus(1), ..to }.into(), now)/
+/if info\.position == \*position/,/^    }/ s/= (position\.clone(), now)/= (Position { offset: to.offset.plus(1), ..to }.into(), now)/

@@ -1,4 +1,3 @@
 # Jobs are handed out before that is stored.
 # in node/src/server
-# with --workers
 s/group.save(self.now, node.clock()).map_err(error_frame)?;/if worked.messages.is_empty() { group.save(self.now, node.clock()).map_err(error_frame)?; }/

@@ -1,3 +1,3 @@
-# If some of a channel's partitions exist, only the one that is opened is created.
+# A sender that opens an existing partition does not create the missing ones.
 # in store/src/store
-s/^        self\.create_partitioned(&base, count, options)$/if self.partitions(\&base).is_some() { let partitions = NonZeroU16::new(count.get()); return self.create_or_open_one(name, \&LogOptions { partitions, ..*options }).map(drop); } &/
+s/^        self\.create_partitioned(&base, count, options)$/if self.open_existing(name)?.is_some() { return Ok(()); } &/

@@ -1,27 +1,35 @@
 //! `netchan-sim --seeds N [--from N]` runs seeds; `netchan-sim --seed N [--trace]` replays one.
 
 use std::process::ExitCode;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use netchan_sim::{Counters, Outcome, appends, bucket, life, members, run, run_workers};
+use netchan_sim::members::Report;
+use netchan_sim::{bucket, life, members};
 
 const USAGE: &str = "\
-netchan-sim --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
-netchan-sim --seed N [--trace]                    run one seed; --trace prints what happens
-netchan-sim --workers --seeds N | --seed N ...    the same for workers that share a channel's records
-netchan-sim --members --seeds N | --seed N ...    the same for members of a cluster
-netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
-netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
-netchan-sim --bucket-keys --seeds N | --seed N    the same for such stores with indexes of keys
-netchan-sim --appends --seeds N | --seed N ...    the same for atomic appends
-netchan-sim --life --seeds N | --seed N ...       the same for a small system of whole nodes
-netchan-sim --keys --seeds N | --seed N ...       the same for that system with lookups, transfers and the latest records of keys
-netchan-sim --cluster --seeds N | --seed N ...    the same for a cluster of whole nodes, whose channels are found by name
-netchan-sim --scale N                             print figures of a cluster of N members
-Ends with 1 at a violation.";
+netchan-sim [SIMULATION] --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
+netchan-sim [SIMULATION] --seed N [--trace]                    run one seed; --trace prints what happens
+netchan-sim --scale N                                          print figures of a cluster of N members
 
-/// Runs a seed of one of the other simulations, with or without a trace.
-type Cluster = fn(u64, bool) -> members::Report;
+Simulations of whole nodes:
+  --life          a small system of programs (the default)
+  --keys          that system with lookups, transfers and the latest records of keys
+  --cluster       a cluster, whose channels are found by name
+  --takeover      three nodes that share a bucket, and their clients
+Simulations of parts:
+  --members       the members of a cluster
+  --collector     a receiver of all members
+  --bucket        stores that share a bucket
+  --bucket-keys   such stores with indexes of keys
+
+The exit code is 1 after a violation.";
+
+/// No seed takes this long unless one of its steps never ends.
+const MAX_SEED_TIME: Duration = Duration::from_secs(100);
+
+/// Runs a seed, with or without a trace.
+type Simulation = fn(u64, bool) -> Report;
 
 /// The command line options.
 #[derive(Debug, Default)]
@@ -30,17 +38,10 @@ struct Options {
     from: u64,
     seed: Option<u64>,
     trace: bool,
+    wants_help: bool,
     keep_going: bool,
-    /// Another simulation than that of one node and its peers.
-    cluster: Option<Cluster>,
-    workers: bool,
+    simulation: Option<Simulation>,
     scale: Option<u64>,
-}
-
-impl Options {
-    fn run(&self, seed: u64) -> Outcome {
-        if self.workers { run_workers(seed, self.trace) } else { run(seed, self.trace) }
-    }
 }
 
 fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String> {
@@ -54,17 +55,17 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--seeds" => options.seeds = Some(number()?),
             "--from" => options.from = number()?,
             "--seed" => options.seed = Some(number()?),
+            "--help" => options.wants_help = true,
             "--trace" => options.trace = true,
             "--keep-going" => options.keep_going = true,
-            "--members" => options.cluster = Some(members::run),
-            "--collector" => options.cluster = Some(members::run_collector),
-            "--bucket" => options.cluster = Some(bucket::run),
-            "--bucket-keys" => options.cluster = Some(bucket::run_with_keys),
-            "--appends" => options.cluster = Some(appends::run),
-            "--life" => options.cluster = Some(life::run),
-            "--keys" => options.cluster = Some(life::keys::run),
-            "--cluster" => options.cluster = Some(life::cluster::run),
-            "--workers" => options.workers = true,
+            "--life" => options.simulation = Some(life::run),
+            "--keys" => options.simulation = Some(life::keys::run),
+            "--cluster" => options.simulation = Some(life::cluster::run),
+            "--takeover" => options.simulation = Some(life::takeover::run),
+            "--members" => options.simulation = Some(members::run),
+            "--collector" => options.simulation = Some(members::run_collector),
+            "--bucket" => options.simulation = Some(bucket::run),
+            "--bucket-keys" => options.simulation = Some(bucket::run_with_keys),
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),
         }
@@ -73,104 +74,60 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
 }
 
 fn main() -> ExitCode {
-    let options = match parse(std::env::args().skip(1)) {
+    match parse(std::env::args().skip(1)) {
+        Ok(Options { wants_help: true, .. }) => {
+            println!("{USAGE}");
+            ExitCode::SUCCESS
+        }
         Ok(Options { scale: Some(count), .. }) if count >= 3 => {
             print!("{}", members::measure(usize::try_from(count).unwrap_or(3)));
-            return ExitCode::SUCCESS;
+            ExitCode::SUCCESS
         }
-        Ok(options) if options.seeds.is_some() != options.seed.is_some() => options,
+        Ok(options) if options.seeds.is_some() != options.seed.is_some() => run_seeds(&options),
         Ok(_) => {
             eprintln!("{USAGE}");
-            return ExitCode::from(2);
+            ExitCode::from(2)
         }
         Err(error) => {
             eprintln!("{error}\n{USAGE}");
-            return ExitCode::from(2);
+            ExitCode::from(2)
         }
-    };
-    if let Some(run) = options.cluster {
-        return run_clusters(run, &options);
-    }
-    match options.seed {
-        Some(seed) => replay(seed, &options),
-        None => run_many(&options),
     }
 }
 
-fn replay(seed: u64, options: &Options) -> ExitCode {
-    let Outcome { violation, counters, hash, simulated } = options.run(seed);
-    println!("seed {seed}: {:.1} simulated seconds, hash {hash:016x}", simulated.as_secs_f64());
-    println!("{counters}");
-    match violation {
-        Some(violation) => {
-            println!("VIOLATION in seed {seed}: {violation}");
-            ExitCode::FAILURE
-        }
-        None => ExitCode::SUCCESS,
-    }
-}
-
-fn run_many(options: &Options) -> ExitCode {
-    let (from, count) = (options.from, options.seeds.unwrap_or(0));
-    let began = Instant::now();
-    let mut told = began;
-    let mut counters = Counters::default();
-    let mut simulated = Duration::ZERO;
-    let mut failed = Vec::new();
-    let mut ran = 0;
-    let tell = |ran: u64, simulated: Duration, failed: usize| {
-        let real = began.elapsed().as_secs_f64().max(1e-9);
-        println!(
-            "{ran} seeds in {real:.1} s ({:.0} a second); {:.0} simulated seconds, {:.0} per real second; \
-             {failed} violations",
-            ran as f64 / real,
-            simulated.as_secs_f64(),
-            simulated.as_secs_f64() / real,
-        );
-    };
-    for seed in from..from.saturating_add(count) {
-        let outcome = options.run(seed);
-        ran += 1;
-        counters.add(&outcome.counters);
-        simulated += outcome.simulated;
-        if let Some(violation) = outcome.violation {
-            println!("VIOLATION in seed {seed}: {violation}");
-            failed.push(seed);
-            if !options.keep_going {
-                break;
+/// Ends the program if the seed that was sent last takes too long. The simulation cannot interrupt a step.
+fn start_watchdog() -> Sender<u64> {
+    let (sender, seeds) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut seed = 0;
+        loop {
+            match seeds.recv_timeout(MAX_SEED_TIME) {
+                Ok(next) => seed = next,
+                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Timeout) => {
+                    println!("VIOLATION in seed {seed}: a step does not end");
+                    std::process::exit(1);
+                }
             }
         }
-        if told.elapsed() > Duration::from_secs(10) {
-            told = Instant::now();
-            tell(ran, simulated, failed.len());
-        }
-    }
-    tell(ran, simulated, failed.len());
-    println!("{counters}");
-    match failed.first() {
-        Some(seed) => {
-            let workers = if options.workers { "--workers " } else { "" };
-            println!("replay with {workers}--seed {seed} --trace");
-            ExitCode::FAILURE
-        }
-        None => ExitCode::SUCCESS,
-    }
+    });
+    sender
 }
 
-fn run_clusters(run: Cluster, options: &Options) -> ExitCode {
-    let (from, count) = match options.seed {
-        Some(seed) => (seed, 1),
-        None => (options.from, options.seeds.unwrap_or(0)),
-    };
+fn run_seeds(options: &Options) -> ExitCode {
+    let run = options.simulation.unwrap_or(life::run);
+    let from = options.seed.unwrap_or(options.from);
+    let watchdog = start_watchdog();
     let began = Instant::now();
-    let mut all = members::Report::default();
+    let mut all = Report::default();
+    let mut ran = 0;
     let mut failed = 0;
-    for seed in from..from.saturating_add(count) {
+    for seed in from..from.saturating_add(options.seeds.unwrap_or(1)) {
+        let _ = watchdog.send(seed);
         let report = run(seed, options.trace);
+        ran += 1;
         report.trace.iter().for_each(|line| println!("{line}"));
-        for (what, count) in report.counts {
-            *all.counts.entry(what).or_default() += count;
-        }
+        all.add_counts(&report);
         if let Some(violation) = report.violation {
             println!("VIOLATION in seed {seed}: {violation}");
             failed += 1;
@@ -179,6 +136,12 @@ fn run_clusters(run: Cluster, options: &Options) -> ExitCode {
             }
         }
     }
-    println!("{count} seeds in {:.1} s; {failed} violations; {all}", began.elapsed().as_secs_f64());
+    for (what, count) in &all.counts {
+        println!("{count:>12} {what}");
+    }
+    for (outcome, share) in life::excused_shares(&all) {
+        println!("{:.1} % of {outcome} would have been excused", 100.0 * share);
+    }
+    println!("{ran} seeds in {:.1} s; {failed} violations", began.elapsed().as_secs_f64());
     if failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -1,8 +1,6 @@
-//! A simulated network of byte streams, with latency, bandwidth, fragmentation, bounded buffers, stalls, silence and
-//! interruptions.
+//! A simulated network of byte streams, with latency, bandwidth, fragmentation, bounded buffers, silence and interruptions.
 //!
-//! A `Link` is a connection with a `Pipe` in each direction. It transfers bytes without knowledge of frames;
-//! a `Tap` on each pipe decodes them for the oracle and the trace.
+//! A `Link` is a connection with a `Pipe` in each direction. It transfers bytes without knowledge of frames.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +9,6 @@ use netchan_proto::{Instant, Side};
 use std::time::Duration;
 
 use crate::rng::Rng;
-use crate::tap::Tap;
 
 /// The bytes that arrive together on a line with a bandwidth.
 const PACKET: usize = 1400;
@@ -99,7 +96,6 @@ struct Pipe {
     /// From this time on, the writer is told that the reader has closed.
     unread_from: Option<Instant>,
     writer_waits: bool,
-    tap: Tap,
 }
 
 impl Pipe {
@@ -112,14 +108,7 @@ impl Pipe {
             ending: None,
             unread_from: None,
             writer_waits: false,
-            tap: Tap::default(),
         }
-    }
-
-    /// When the next event for the reader happens, if that is known.
-    fn next_news(&self) -> Option<Instant> {
-        let arrival = self.chunks.front().map(|(at, _)| *at);
-        arrival.or(self.ending.map(|(at, _)| at))
     }
 }
 
@@ -130,8 +119,6 @@ struct Link {
     /// The pipes written by the dialler and by the listener.
     pipes: [Pipe; 2],
     is_open: [bool; 2],
-    /// Whether a timeout may be caused by the network.
-    is_troubled: bool,
 }
 
 /// All connections.
@@ -142,7 +129,6 @@ pub struct Network {
     /// The bytes a second of each line that is limited, in each direction.
     bandwidths: BTreeMap<usize, u64>,
     uploaded: BTreeMap<usize, u64>,
-    is_untapped: bool,
 }
 
 fn index(side: Side) -> usize {
@@ -153,11 +139,6 @@ fn index(side: Side) -> usize {
 }
 
 impl Network {
-    /// A network whose taps hear nothing.
-    pub fn untapped() -> Network {
-        Network { is_untapped: true, ..Network::default() }
-    }
-
     /// Limits a line to so many bytes a second, or lifts its limit.
     pub fn set_bandwidth(&mut self, line: usize, rate: Option<u64>) {
         self.bandwidths.remove(&line);
@@ -199,45 +180,8 @@ impl Network {
         self.made += 1;
         let id = LinkId(self.made);
         let pipes = [Pipe::new(now), Pipe::new(now)];
-        self.links.insert(id, Link { conditions, pipes, is_open: [true; 2], is_troubled: false });
+        self.links.insert(id, Link { conditions, pipes, is_open: [true; 2] });
         id
-    }
-
-    /// A random connection that is open on both sides.
-    pub fn any_link(&self, rng: &mut Rng) -> Option<LinkId> {
-        let live: Vec<LinkId> =
-            self.links.iter().filter(|(_, link)| link.is_open == [true; 2]).map(|(id, _)| *id).collect();
-        (!live.is_empty()).then(|| live[rng.index(live.len())])
-    }
-
-    /// Whether a timeout on this connection may be caused by the network.
-    pub fn is_troubled(&self, id: LinkId) -> bool {
-        self.links.get(&id).is_none_or(|link| link.is_troubled)
-    }
-
-    /// The connection that was made last.
-    pub fn newest(&self) -> LinkId {
-        LinkId(self.made)
-    }
-
-    /// Whether nothing has happened to this connection that may keep back what one of its ends says.
-    pub fn is_sound(&self, id: LinkId) -> bool {
-        self.links.get(&id).is_some_and(|link| {
-            let has_ended = link.pipes.iter().any(|pipe| pipe.ending.is_some());
-            link.is_open == [true; 2] && !link.is_troubled && !has_ended
-        })
-    }
-
-    /// Marks a connection on which a timeout is acceptable, because a program or the network was slow.
-    pub fn set_troubled(&mut self, id: LinkId) {
-        if let Some(link) = self.links.get_mut(&id) {
-            link.is_troubled = true;
-        }
-    }
-
-    /// The tap on the output of `socket`.
-    pub fn tap(&mut self, socket: Socket) -> Option<&mut Tap> {
-        Some(&mut self.links.get_mut(&socket.link)?.pipes[index(socket.side)].tap)
     }
 
     /// Writes as much as the buffer takes. Adds sockets to check to `wakes`.
@@ -265,9 +209,6 @@ impl Network {
             return Ok(0);
         }
         let mut bytes = from.copy_to_bytes(count);
-        if !self.is_untapped {
-            pipe.tap.listen(&bytes);
-        }
         pipe.held += count;
         if pipe.is_lost || pipe.unread_from.is_some() {
             return Ok(count);
@@ -369,7 +310,6 @@ impl Network {
     /// `answers_from`.
     pub fn vanish(&mut self, socket: Socket, answers_from: Instant, wakes: &mut Vec<Wake>) {
         let Some(link) = self.links.get_mut(&socket.link) else { return };
-        link.is_troubled = true;
         link.pipes[index(socket.side)].is_lost = true;
         let back = &mut link.pipes[index(socket.side.other())];
         back.unread_from.get_or_insert(answers_from);
@@ -412,7 +352,6 @@ impl Network {
     /// A connection silently stops to transfer bytes, in one or both directions.
     pub fn silence(&mut self, id: LinkId, rng: &mut Rng) {
         let Some(link) = self.links.get_mut(&id) else { return };
-        link.is_troubled = true;
         let which = rng.index(3);
         for (at, pipe) in link.pipes.iter_mut().enumerate() {
             if which == at || which == 2 {
@@ -420,24 +359,6 @@ impl Network {
                 let keep = rng.index(pipe.chunks.len() + 1);
                 pipe.chunks.truncate(keep);
             }
-        }
-    }
-
-    /// Delays everything in one direction until a time, when it arrives at once.
-    pub fn stall(&mut self, id: LinkId, until: Instant, rng: &mut Rng, wakes: &mut Vec<Wake>) {
-        let Some(link) = self.links.get_mut(&id) else { return };
-        link.is_troubled = true;
-        let side = rng.pick(&[Side::Dialler, Side::Listener]);
-        let pipe = &mut link.pipes[index(side)];
-        pipe.last = pipe.last.max(until);
-        for (at, _) in &mut pipe.chunks {
-            *at = (*at).max(until);
-        }
-        if let Some((at, _)) = &mut pipe.ending {
-            *at = (*at).max(until);
-        }
-        if pipe.next_news().is_some() {
-            wakes.push((until, Socket { link: id, side: side.other() }));
         }
     }
 }

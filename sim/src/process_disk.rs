@@ -1,18 +1,17 @@
 //! The disk of one node process. After the process has ended, it can change nothing.
 //!
 //! `SimDisk` loses unsynced data in a power failure. `ProcessDisk` wraps it, decides which process may still
-//! use it, and can end a process between two operations of a commit.
+//! use it, can end a process between two operations of a commit, and lets writes and syncs of chosen files fail.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use netchan_store::Log;
 use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
 
-use crate::workload::DiskFailure;
+use crate::runtime::lock;
 
 /// The disk of one process.
 #[derive(Clone, Debug)]
@@ -26,9 +25,47 @@ pub struct ProcessDisk {
 pub struct Changes {
     /// The paths that were created, renamed or removed.
     pub entries: Vec<String>,
-    /// The parts of writes to channels, each with the path of its file. A write that has failed is among them, since some of it may stay.
-    pub writes: Vec<(Arc<str>, Bytes)>,
+    /// The parts of writes to channels. A write that has failed is among them, since some of it may stay.
+    pub writes: Vec<Write>,
+    /// The paths of the files whose write or sync has failed.
+    pub failures: Vec<Arc<str>>,
 }
+
+/// Bytes that were written to a file.
+#[derive(Debug)]
+pub struct Write {
+    /// The file.
+    pub path: Arc<str>,
+    /// The byte of the file at which they begin.
+    pub at: u64,
+    /// What was written.
+    pub bytes: Bytes,
+}
+
+/// An operation on a file that can fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// It fails after half of its bytes.
+    Write,
+    /// It loses the pages that it should have written.
+    Sync,
+}
+
+/// Operations that are going to fail with an IO error.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// Their kind.
+    pub operation: Operation,
+    /// The beginning of their files' paths.
+    pub prefix: &'static str,
+    /// So many such operations succeed first.
+    pub spared: u64,
+    /// So many fail then.
+    pub count: u64,
+}
+
+/// The next failure of a disk, whichever process meets it.
+pub type NextFailure = Arc<Mutex<Option<Failure>>>;
 
 #[derive(Debug, Default)]
 struct Life {
@@ -36,14 +73,7 @@ struct Life {
     changes: Mutex<Option<Changes>>,
     /// The number of operations before the process ends.
     left: AtomicU64,
-    /// The log that is checked during writes and syncs.
-    watched: Mutex<Option<Log>>,
-    /// Its visible end when the last write began.
-    visible: AtomicU64,
-    /// A visible end that was too high before the following sync.
-    seen_early: AtomicU64,
-    /// Its number counts down.
-    failure: Mutex<Option<DiskFailure>>,
+    failure: NextFailure,
 }
 
 /// More operations than any run has.
@@ -54,27 +84,6 @@ impl Life {
         if self.left.load(Relaxed) == 0 { Err(io::Error::other("the process is dead")) } else { Ok(()) }
     }
 
-    fn visible(&self) -> Option<u64> {
-        let watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
-        watched.as_ref().map(|log| log.visible().0)
-    }
-
-    /// A write begins. Its records must not be visible yet.
-    fn on_write(&self) {
-        if let Some(visible) = self.visible() {
-            self.visible.store(visible, Relaxed);
-        }
-    }
-
-    /// A sync begins. The records written since the last one must not be visible yet.
-    fn on_sync(&self) {
-        if let Some(visible) = self.visible()
-            && visible > self.visible.swap(u64::MAX, Relaxed)
-        {
-            self.seen_early.fetch_max(visible, Relaxed);
-        }
-    }
-
     fn spend(&self) -> io::Result<()> {
         self.check()?;
         self.left.fetch_sub(1, Relaxed);
@@ -83,55 +92,45 @@ impl Life {
 
     fn record(&self, add: impl FnOnce(&mut Changes)) {
         if self.is_recording {
-            add(self.changes.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default());
+            add(lock(&self.changes).get_or_insert_default());
         }
     }
 
     fn spend_on_entry(&self, path: &str) -> io::Result<()> {
         self.spend().inspect(|()| self.record(|changes| changes.entries.push(path.to_owned())))
     }
+
+    /// Counts an operation, and returns true if it has to fail.
+    fn fails(&self, operation: Operation, path: &Arc<str>) -> bool {
+        let mut failure = lock(&self.failure);
+        let is_meant =
+            |it: &&mut Failure| it.operation == operation && path.starts_with(it.prefix) && it.count > 0;
+        let Some(failure) = failure.as_mut().filter(is_meant) else { return false };
+        if failure.spared > 0 {
+            failure.spared -= 1;
+            return false;
+        }
+        failure.count -= 1;
+        self.record(|changes| changes.failures.push(Arc::clone(path)));
+        true
+    }
 }
 
 impl ProcessDisk {
     /// The disk for one process.
     pub fn new(disk: &SimDisk) -> ProcessDisk {
-        ProcessDisk::recording(disk, false)
+        ProcessDisk::failing(disk, NextFailure::default(), false)
     }
 
-    /// Like [`new`](Self::new). With `is_recording` it keeps its changes until they are [taken](Self::take_changes).
-    pub fn recording(disk: &SimDisk, is_recording: bool) -> ProcessDisk {
-        ProcessDisk {
-            disk: disk.clone(),
-            life: Arc::new(Life {
-                is_recording,
-                left: AtomicU64::new(LONG),
-                visible: AtomicU64::new(u64::MAX),
-                ..Life::default()
-            }),
-        }
+    /// A disk that meets each `failure` that is set. With `is_recording` it keeps its changes until they are [taken](Self::take_changes).
+    pub fn failing(disk: &SimDisk, failure: NextFailure, is_recording: bool) -> ProcessDisk {
+        let life = Life { is_recording, left: AtomicU64::new(LONG), failure, ..Life::default() };
+        ProcessDisk { disk: disk.clone(), life: Arc::new(life) }
     }
 
     /// Returns the changes since the last call, if there are any.
     pub fn take_changes(&self) -> Option<Changes> {
-        self.life.changes.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-
-    /// Checks from now on that no record of this log, which has the durability `Sync`, is visible before it
-    /// was synced.
-    pub fn watch(&self, log: Option<Log>) {
-        *self.life.watched.lock().unwrap_or_else(PoisonError::into_inner) = log;
-        // Earlier values belong to another log or are out of date.
-        self.life.visible.store(u64::MAX, Relaxed);
-    }
-
-    /// The visible end, if it was too high at some time.
-    pub fn seen_early(&self) -> Option<u64> {
-        Some(self.life.seen_early.load(Relaxed)).filter(|end| *end > 0)
-    }
-
-    /// Lets a write or sync of a channel fail. The state log is spared, since only a restart opens it again.
-    pub(crate) fn fail_in_channels(&self, failure: Option<DiskFailure>) {
-        *self.life.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        lock(&self.life.changes).take()
     }
 
     /// Returns true once the process has ended.
@@ -159,8 +158,12 @@ impl Disk for ProcessDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         if how == Open::CreateNew { self.life.spend_on_entry(path) } else { self.life.check() }?;
         let file = self.disk.open(path, how)?;
-        let failing_disk = path.starts_with("channels/").then(|| self.disk.clone());
-        Ok(Arc::new(MortalFile { file, path: path.into(), failing_disk, life: Arc::clone(&self.life) }))
+        Ok(Arc::new(MortalFile {
+            file,
+            path: path.into(),
+            disk: self.disk.clone(),
+            life: Arc::clone(&self.life),
+        }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -198,24 +201,23 @@ impl Disk for ProcessDisk {
 struct MortalFile {
     file: Arc<dyn DiskFile>,
     path: Arc<str>,
-    failing_disk: Option<SimDisk>,
+    disk: SimDisk,
     life: Arc<Life>,
 }
 
 impl MortalFile {
-    /// Counts a sync or a write, and has it fail if its number has come.
-    fn count(&self, is_sync: bool) {
-        let Some(disk) = &self.failing_disk else { return };
-        let mut failure = self.life.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        let (left, fail): (_, fn(&SimDisk, u64)) = match (&mut *failure, is_sync) {
-            (Some(DiskFailure::Sync(left)), true) => (left, SimDisk::fail_sync),
-            (Some(DiskFailure::Write(left)), false) => (left, SimDisk::fail_write),
-            _ => return,
-        };
-        if *left == 1 {
-            fail(disk, 1);
+    fn record_write(&self, parts: &[IoSlice<'_>], mut at: u64, changes: &mut Changes) {
+        for part in parts {
+            // Zeros only prepare the file.
+            if self.path.starts_with("channels/") && part.iter().take(64).any(|byte| *byte != 0) {
+                changes.writes.push(Write {
+                    path: Arc::clone(&self.path),
+                    at,
+                    bytes: Bytes::copy_from_slice(part),
+                });
+            }
+            at += part.len() as u64;
         }
-        *left = left.saturating_sub(1);
     }
 }
 
@@ -231,16 +233,11 @@ impl DiskFile for MortalFile {
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        self.life.on_write();
         self.life.spend()?;
-        self.count(false);
-        self.life.record(|changes| {
-            // Zeros only prepare the file.
-            let parts = parts
-                .iter()
-                .filter(|part| self.failing_disk.is_some() && part.iter().take(64).any(|byte| *byte != 0));
-            changes.writes.extend(parts.map(|part| (Arc::clone(&self.path), Bytes::copy_from_slice(part))));
-        });
+        if self.life.fails(Operation::Write, &self.path) {
+            self.disk.fail_write(1);
+        }
+        self.life.record(|changes| self.record_write(parts, at, changes));
         self.file.write_all_at(parts, at)
     }
 
@@ -261,9 +258,10 @@ impl DiskFile for MortalFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.life.on_sync();
         self.life.spend()?;
-        self.count(true);
+        if self.life.fails(Operation::Sync, &self.path) {
+            self.disk.fail_sync(1);
+        }
         self.file.sync()
     }
 

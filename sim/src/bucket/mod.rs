@@ -14,7 +14,7 @@
 
 mod history;
 mod keys;
-mod objects;
+pub(crate) mod objects;
 mod oracle;
 mod program;
 mod world;

@@ -9,10 +9,10 @@ use netchan_store::bucket::{Bucket, Reply, Request};
 use super::lock;
 
 #[derive(Debug, Default)]
-pub(super) struct Objects(Mutex<BTreeMap<String, Bytes>>);
+pub(crate) struct Objects(Mutex<BTreeMap<String, Bytes>>);
 
 impl Objects {
-    pub(super) fn apply(&self, request: Request) -> Reply {
+    pub(crate) fn apply(&self, request: Request) -> Reply {
         let mut objects = lock(&self.0);
         match request {
             Request::Create { name, bytes } => match objects.entry(name) {

@@ -25,7 +25,14 @@ impl Coverage {
 }
 
 /// Calls those methods of a builder whose conditions hold, and notes them in the life's [`Coverage`].
+/// After `=>` comes one method that returns another type of builder.
 macro_rules! options {
+    ($life:expr, $builder:expr; => $method:ident($($argument:expr),*)) => {{
+        let builder = $builder;
+        let option = (std::any::type_name_of_val(&builder), stringify!($method));
+        $crate::runtime::lock(&$life.coverage).options.insert(option);
+        builder.$method($($argument),*)
+    }};
     ($life:expr, $builder:expr; $($method:ident($($argument:expr),*) $(if $condition:expr)?;)*) => {{
         let mut builder = $builder;
         $(if [$($condition)?].iter().all(|holds: &bool| *holds) {

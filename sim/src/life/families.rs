@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_proto::{Compression, Durability, Keys, Retention, Settings, WhenFull};
+use netchan_proto::{Compression, Durability, Keys, Partitions, Retention, Settings, WhenFull};
 
 use super::plan::{DEVICE, Focus, HUB};
 use super::{DAY, SECOND};
@@ -14,12 +14,21 @@ pub(super) const SHORT_IDLE: Duration = Duration::from_secs(20);
 /// No disk has this many bytes free.
 pub(super) const NEVER_FREE: u64 = u64::MAX - 1;
 
+/// The partitions of [`Family::Parts`].
+pub(super) fn partitions() -> Partitions {
+    Partitions::new(3).expect("a channel can have three partitions")
+}
+
 /// Channels that have the same settings and the same readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Family {
     Events,
     Derived,
     Jobs,
+    /// Those of calls whose caller has gone.
+    Results,
+    /// The partitions of one channel.
+    Parts,
     Rooms,
     /// All channels of the device.
     Logs,
@@ -32,11 +41,14 @@ pub(super) enum Family {
 
 impl Family {
     /// Those of a life without keys.
-    pub(super) const PLAIN: [Family; 6] =
-        [Family::Events, Family::Derived, Family::Jobs, Family::Rooms, Family::Logs, Family::Copies];
+    pub(super) const PLAIN: [Family; 8] = {
+        use Family::*;
+        [Events, Derived, Jobs, Results, Parts, Rooms, Logs, Copies]
+    };
 
     pub(super) fn of(name: &str) -> Family {
-        let has_name = |family: &Family| family.pattern().split('/').next() == name.split('/').next();
+        let has_name =
+            |family: &Family| family.pattern().split(['/', '@']).next() == name.split(['/', '@']).next();
         let mut all = Family::PLAIN.into_iter().chain([Family::Accounts, Family::Prices]);
         all.find(has_name).unwrap_or_else(|| panic!("no role creates {name}"))
     }
@@ -46,12 +58,23 @@ impl Family {
             Family::Events => "events",
             Family::Derived => "derived",
             Family::Jobs => "jobs",
+            Family::Results => "jobs.results",
+            Family::Parts => "parts@*",
             Family::Rooms => "rooms/*",
             Family::Logs => "logs/**",
             Family::Copies => "hosts/**",
             Family::Accounts => "accounts",
             Family::Prices => "prices",
         }
+    }
+
+    /// The pattern of a node's defaults, which has no partition.
+    pub(super) fn name(self) -> &'static str {
+        self.pattern().trim_end_matches("@*")
+    }
+
+    fn can_expire(self) -> bool {
+        self != Family::Parts
     }
 
     pub(super) fn machine(self) -> Machine {
@@ -129,7 +152,7 @@ impl Setup {
         Setup { giver: Giver::Node, fixed: Settings::default(), first: limits, second: limits }
     }
 
-    pub(super) fn focus_on(&mut self, focus: Focus) {
+    pub(super) fn focus_on(&mut self, family: Family, focus: Focus) {
         let Limits { retention, compression, idle, lifetime, .. } = &mut self.first;
         *lifetime = None;
         match focus {
@@ -146,8 +169,12 @@ impl Setup {
                 };
                 *compression = Compression::None;
             }
-            Focus::Idle => *idle = Some(SHORT_IDLE),
+            Focus::Idle => *idle = family.can_expire().then_some(SHORT_IDLE),
         }
+    }
+
+    pub(super) fn may_have_ceiling(&self) -> bool {
+        self.first.retention.ceiling.or(self.second.retention.ceiling).is_some()
     }
 
     /// The settings that this giver gives to a new channel.
@@ -191,8 +218,8 @@ impl Limits {
             retention,
             compression: maybe(rng, 25, &[Compression::Lz4, Compression::Lz4, Compression::Zstd])
                 .unwrap_or(Compression::None),
-            idle: maybe(rng, 45, &[SHORT_IDLE, SHORT_IDLE, 7 * DAY]),
-            lifetime: maybe(rng, 20, &[40 * SECOND, 10 * DAY]),
+            idle: maybe(rng, 45, &[SHORT_IDLE, SHORT_IDLE, 7 * DAY]).filter(|_| family.can_expire()),
+            lifetime: maybe(rng, 20, &[40 * SECOND, 10 * DAY]).filter(|_| family.can_expire()),
             keys: None,
         }
     }

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use netchan_store::disk::{Disk, SimDisk};
 
-use super::ledger::Cause;
-use super::plan::{DEVICE, Fault, HUB, Program};
+use super::plan::{APPS, DEVICE, HUB, Program};
 use super::{DAY, LONG_SILENCE, Life, SECOND};
-use crate::runtime::{freeze, lock, note, now, sleep};
+use crate::runtime::{lock, note, now, sleep};
 
 /// The time between two jumps of a month, each of which ends the holds of readers that have left.
 const PERIOD: Duration = Duration::from_secs(300);
@@ -47,15 +46,13 @@ impl Life {
     async fn measure_after(self: &Arc<Self>, periods: u32) -> BTreeMap<String, Size> {
         for period in 0..periods {
             if period > 0 {
-                let span = self.ledger().begin_span(Cause::Fault(Fault::Silence, HUB));
-                freeze(LONG_SILENCE + DAY);
+                self.freeze(LONG_SILENCE + DAY);
                 // A visit is a use, after which the guests would hold a copy for another month.
                 *lock(&self.no_visits_until) = now().plus(GRACE);
-                self.ledger().end_span(span);
             }
             sleep(PERIOD).await;
         }
-        let span = self.ledger().begin_span(Cause::Fault(Fault::Kill, HUB));
+        [HUB, DEVICE].into_iter().chain(APPS).for_each(|machine| self.note_crash(machine, SECOND));
         let mut sizes = BTreeMap::new();
         // The programs of a machine count together.
         for (program, process) in std::mem::take(&mut *lock(&self.running)) {
@@ -79,7 +76,6 @@ impl Life {
         self.start(holder);
         sleep(SECOND).await;
         Program::ALL.into_iter().filter(|program| *program != holder).for_each(|program| self.start(program));
-        self.ledger().end_span(span);
         sizes
     }
 }

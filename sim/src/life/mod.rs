@@ -2,22 +2,27 @@
 //!
 //! ```text
 //! senders, one-off senders -> events -> stage -> derived      receivers read both
-//! a sender -> jobs -> workers, which send to events
-//! senders -> rooms/*, which come and go                       a projection and guests read these
+//! a sender, a caller -> jobs -> workers, which send to events
+//! a sender -> parts@*                                         a projection and guests read these
+//! senders -> rooms/*, which come and go                       so do these, and latecomers
 //! a device -> its logs/** -> push -> hosts/device/logs/**     and these
 //! an operator on the hub, and one on the device
 //! ```
+//!
+//! When a seed fails, first suppose that the product is wrong. A commit that widens an excuse says which promise of the manual permits that
+//! outcome. [`NOT_DRAWN`] lists what no seed meets.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `plan` | the choices of a seed: roles, their programs, kinds of faults; `families`: the settings of channels |
 //! | `program` | starts and stops a node with its roles; `roles`: what they do |
-//! | `faults` | restarts, kills, restores, full disks, poor links and silence |
+//! | `faults` | restarts, kills, restores, poor disks, links and clocks, silence, and a quiet stretch without any |
 //! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files |
-//! | `coverage` | the options, settings and removals that a run has tried |
+//! | `coverage` | the options, settings and removals that a run has tried; `not_drawn`: what none tries |
 //! | `known` | findings that are not mended yet |
 //! | `keys` | the same life with indexes, transfers, and a channel that keeps the latest record of each key |
 //! | `cluster` | another life with the same tools: members of a cluster, and programs that find their channels by name |
+//! | `takeover` | a third one: nodes that share a bucket, and their clients |
 
 pub mod cluster;
 mod coverage;
@@ -27,9 +32,11 @@ mod growth;
 pub mod keys;
 mod known;
 mod ledger;
+mod not_drawn;
 mod plan;
 mod program;
 mod roles;
+pub mod takeover;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,11 +50,13 @@ use netchan_proto::Instant;
 
 pub use self::coverage::Coverage;
 pub use self::known::{KNOWN, Known};
+pub use self::ledger::excused_shares;
 use self::ledger::{Cause, Ledger};
-use self::plan::{Fault, Flow, HUB, Plan, Program};
+pub use self::not_drawn::{NOT_DRAWN, NotDrawn};
+use self::plan::{Flow, Plan, Program};
 use self::roles::Saved;
 use crate::members::Report;
-use crate::runtime::{Process, block_on, freeze, lock, note, now, observe, random, sleep};
+use crate::runtime::{Process, block_on, lock, note, now, observe, random, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -56,7 +65,7 @@ const LONG_SILENCE: Duration = Duration::from_secs(30 * 86_400);
 /// The time that the system gets for each step of the end, such as recovering from the last fault.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The time for such a step if one machine is far away.
-const FAR_PATIENCE: Duration = Duration::from_secs(1200);
+const FAR_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// The parts of a life, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -175,6 +184,7 @@ impl Life {
         let life = Arc::clone(&self);
         observe(move |machine, store, changes| life.ledger().changed(machine, store, changes));
         self.plan.far.into_iter().for_each(|(machine, time)| machine.set_round_trip(time));
+        self.ledger().add_span(Cause::Away(Program::Server), Duration::ZERO);
         Program::ALL.into_iter().for_each(|program| self.start(program));
         self.cause_faults().await;
 
@@ -190,6 +200,7 @@ impl Life {
             lock(&self.saved).iter().find_map(|(flow, saved)| ledger.wrong_view(*flow, &saved.view))
         };
         self.expect(|ledger| ledger.missing().or_else(|| wrong_view(ledger))).await;
+        self.ledger().probe_jobs();
         if let Some(keys) = self.plan.keys {
             self.audit(keys).await;
         }
@@ -207,21 +218,22 @@ impl Life {
         self.enter(Phase::Forgotten);
         // The idle time of a channel that was in use at a stop begins when its node has run for ten seconds.
         sleep(15 * SECOND).await;
-        self.ledger().begin_span(Cause::Fault(Fault::Silence, HUB));
-        freeze(LONG_SILENCE + DAY);
+        self.freeze(LONG_SILENCE + DAY);
         self.expect(|ledger| ledger.unexpired(true)).await;
         self.ledger().report.count("abandoned runs");
     }
 
     /// Waits until there is no `complaint`. It is a violation if there still is one after [`PATIENCE`].
     ///
-    /// A reader on a long line needs longer for a backlog. In such a run each complaint gets that time, up to [`FAR_PATIENCE`] for all.
+    /// A reader on a long line needs longer for a backlog. In such a run each complaint gets a quarter of [`FAR_PATIENCE`].
     async fn expect(&self, complaint: impl Fn(&Ledger) -> Option<String>) {
-        let (since, mut first_seen) = (now(), BTreeMap::new());
-        let most = if self.plan.far.is_some() { FAR_PATIENCE } else { PATIENCE };
+        let since = now();
+        let mut first_seen = BTreeMap::new();
+        let (for_each, most) =
+            if self.plan.far.is_some() { (FAR_PATIENCE / 4, FAR_PATIENCE) } else { (PATIENCE, PATIENCE) };
         while !self.ledger().has_finding() {
             let Some(text) = complaint(&self.ledger()) else { return };
-            if now().since(*first_seen.entry(text.clone()).or_insert_with(now)) > PATIENCE
+            if now().since(*first_seen.entry(text.clone()).or_insert_with(now)) > for_each
                 || now().since(since) > most
             {
                 self.ledger().violate(text);

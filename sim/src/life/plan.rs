@@ -22,6 +22,13 @@ pub(super) enum Fault {
     /// A disk is copied, and later replaced by that copy.
     Restore,
     FullDisk,
+    /// A few writes or syncs fail.
+    FailingDisk,
+    SlowDisk,
+    /// A bit of a stored batch changes.
+    Damage,
+    /// The clocks are set back.
+    ClockBack,
     Cut,
     Outage,
     SlowLink,
@@ -32,9 +39,22 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const OTHERS: [Fault; 8] = {
+    pub(super) const OTHERS: [Fault; 12] = {
         use Fault::*;
-        [Kill, PowerCut, Restore, FullDisk, Cut, Outage, SlowLink, Silence]
+        [
+            Kill,
+            PowerCut,
+            Restore,
+            FullDisk,
+            FailingDisk,
+            SlowDisk,
+            Damage,
+            ClockBack,
+            Cut,
+            Outage,
+            SlowLink,
+            Silence,
+        ]
     };
 
     pub(super) fn plural(self) -> &'static str {
@@ -44,6 +64,10 @@ impl Fault {
             Fault::PowerCut => "power cuts",
             Fault::Restore => "restores",
             Fault::FullDisk => "full disks",
+            Fault::FailingDisk => "failing disks",
+            Fault::SlowDisk => "slow disks",
+            Fault::Damage => "damages",
+            Fault::ClockBack => "clocks set back",
             Fault::Cut => "cuts",
             Fault::Outage => "outages",
             Fault::SlowLink => "slow links",
@@ -87,6 +111,7 @@ pub(super) enum Flow {
     Stage,
     Derived,
     Jobs,
+    Parts,
     Rooms,
     Push,
     Hosts,
@@ -96,14 +121,23 @@ pub(super) enum Flow {
 
 impl Flow {
     /// Those of a life without keys.
-    const PLAIN: [Flow; 7] =
-        [Flow::Events, Flow::Stage, Flow::Derived, Flow::Jobs, Flow::Rooms, Flow::Push, Flow::Hosts];
+    const PLAIN: [Flow; 8] = [
+        Flow::Events,
+        Flow::Stage,
+        Flow::Derived,
+        Flow::Jobs,
+        Flow::Parts,
+        Flow::Rooms,
+        Flow::Push,
+        Flow::Hosts,
+    ];
 
     pub(super) fn source(self) -> Family {
         match self {
             Flow::Events | Flow::Stage => Family::Events,
             Flow::Derived => Family::Derived,
             Flow::Jobs => Family::Jobs,
+            Flow::Parts => Family::Parts,
             Flow::Rooms => Family::Rooms,
             Flow::Push => Family::Logs,
             Flow::Hosts => Family::Copies,
@@ -121,7 +155,7 @@ impl Flow {
     }
 
     pub(super) fn has_pattern(self) -> bool {
-        matches!(self, Flow::Rooms | Flow::Push | Flow::Hosts)
+        matches!(self, Flow::Parts | Flow::Rooms | Flow::Push | Flow::Hosts)
     }
 
     pub(super) fn cursor(self) -> &'static str {
@@ -171,9 +205,15 @@ pub(super) enum Role {
     Projection(Flow),
     /// Reads this pattern with a cursor of a new name, and never returns to that.
     Guests(&'static str),
+    /// Reads only the new records of the rooms, for a moment.
+    Latecomer,
     Worker,
+    /// Sends jobs, and waits for their results.
+    Caller,
+    /// Sends to all partitions by key, or to one.
+    Partitioner,
     Push,
-    /// Changes, truncates and deletes the channels of a machine.
+    /// Changes, truncates, seals and deletes the channels of a machine.
     Operator(Machine),
     /// Takes the directory or the port once it is free, as `netchan serve` does.
     Hold,
@@ -189,7 +229,13 @@ impl Role {
     pub(super) fn must_progress(self) -> bool {
         matches!(
             self,
-            Role::Sender(..) | Role::OneOffs(_) | Role::Rooms(_) | Role::Searcher(_) | Role::Teller
+            Role::Sender(..)
+                | Role::OneOffs(_)
+                | Role::Rooms(_)
+                | Role::Searcher(_)
+                | Role::Teller
+                | Role::Caller
+                | Role::Partitioner
         )
     }
 
@@ -210,6 +256,9 @@ impl Role {
                 Family::of(name) == family
             }
             Role::Operator(machine) | Role::Searcher(machine) => family.machine() == machine,
+            Role::Latecomer => family == Family::Rooms,
+            Role::Worker | Role::Caller => matches!(family, Family::Jobs | Family::Results),
+            Role::Partitioner => family == Family::Parts,
             Role::Teller => family == Family::Accounts,
             Role::Watcher => family == Family::Prices,
             _ => {
@@ -232,6 +281,7 @@ pub(super) enum Order {
     Repeat,
     Truncate,
     Delete,
+    Seal,
     DeleteGuestCursors,
     SwitchIndex,
 }
@@ -296,7 +346,15 @@ impl Plan {
         let share = rng.pick(&[0, 20, 40, 70]);
         let mut faults = vec![Fault::Restart];
         faults.extend(Fault::OTHERS.into_iter().filter(|_| rng.percent(share)));
-        let orders = [Order::Set, Order::Repeat, Order::Truncate, Order::Delete, Order::DeleteGuestCursors];
+        keep_clock_for_restores(&mut faults);
+        let orders = [
+            Order::Set,
+            Order::Repeat,
+            Order::Truncate,
+            Order::Delete,
+            Order::Seal,
+            Order::DeleteGuestCursors,
+        ];
         let far = (rng.pick(&[DEVICE, DEVICE, APPS[0]]), rng.pick(&[SECOND / 2, 2 * SECOND]));
         let mut plan = Plan {
             roles: draw_roles(&mut rng, checks_growth || Focus::of(seed).is_some()),
@@ -324,7 +382,7 @@ impl Plan {
     }
 
     fn focus_on(&mut self, focus: Focus) {
-        self.families.values_mut().for_each(|setup| setup.focus_on(focus));
+        self.families.iter_mut().for_each(|(family, setup)| setup.focus_on(*family, focus));
         self.orders.retain(|order| *order != Order::Set);
         match focus {
             Focus::PowerCut => (self.faults, self.seldom_syncs) = (vec![Fault::PowerCut], true),
@@ -354,9 +412,21 @@ impl Plan {
         self.readings.keys().copied().filter(move |flow| flow.source() == family).filter(is_played)
     }
 
+    /// The program that reads a flow, or one of the two with a worker.
+    pub(super) fn reader_of(&self, flow: Flow) -> Option<Program> {
+        self.roles.iter().find(|(role, _)| role.flow() == Some(flow)).map(|(_, program)| *program)
+    }
+
     /// Returns true if the stage passes this record on.
     pub(super) fn is_staged(&self, id: usize) -> bool {
         id.is_multiple_of(self.stage_takes)
+    }
+}
+
+/// A restore needs a clock that is not behind (docs/backup.md).
+pub(super) fn keep_clock_for_restores(faults: &mut Vec<Fault>) {
+    if faults.contains(&Fault::Restore) {
+        faults.retain(|fault| *fault != Fault::ClockBack);
     }
 }
 
@@ -371,10 +441,11 @@ pub(super) fn draw_roles(rng: &mut Rng, takes_all: bool) -> Vec<(Role, Program)>
         Role::Projection(Flow::Hosts),
         Role::Guests("hosts/device/logs/rooms/*"),
     ];
-    let optional: [(u64, &[Role]); 5] = [
+    let optional: [(u64, &[Role]); 6] = [
         (35, &[Role::OneOffs("events"), Role::Sender("events", 60 * SECOND)]),
         (40, &[Role::Stage, Role::OneOffs("derived"), Role::Receiver(Flow::Derived)]),
         (40, &[busy("jobs"), Role::Worker, Role::Worker]),
+        (25, &[Role::Partitioner, Role::Projection(Flow::Parts), Role::Guests("parts@*")]),
         (50, &[Role::Rooms("rooms/"), Role::Projection(Flow::Rooms), Role::Guests("rooms/*")]),
         (50, &device),
     ];
@@ -386,6 +457,13 @@ pub(super) fn draw_roles(rng: &mut Rng, takes_all: bool) -> Vec<(Role, Program)>
             .filter(|(chance, _)| takes_all || rng.percent(*chance))
             .flat_map(|(_, roles)| roles),
     );
+    if roles.contains(&Role::Worker) && rng.percent(60) {
+        roles.push(Role::Caller);
+    }
+    // Its visits would keep the rooms from being idle.
+    if roles.contains(&Role::Rooms("rooms/")) && !takes_all && rng.percent(40) {
+        roles.push(Role::Latecomer);
+    }
     let mut program_of = |role: Role| match role {
         Role::Hold => Program::Server,
         _ if role.uses(Family::Logs) => Program::Device,

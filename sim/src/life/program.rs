@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan_node::driver::{TaskHandle, TlsMode};
-use netchan_node::{Limits, Node};
-use netchan_proto::{Compression, LogOptions};
+use netchan_node::{Error, Limits, Node};
+use netchan_proto::{ChannelName, Compression, Instant, LogOptions};
 use netchan_store::StoreOptions;
 
 use super::coverage::{chance, options};
 use super::families::Giver;
-use super::ledger::Ack;
+use super::ledger::{Ack, Shutdown, Witness};
 use super::plan::{HUB, Program, Role};
 use super::{Life, Phase, SECOND};
 use crate::runtime::{DATA_DIR, Sim, lock, note, now, random, sleep, spawn, terminated, timeout};
@@ -25,7 +25,12 @@ const MAX_CURSORS: usize = 2048;
 pub(super) struct Run {
     pub(super) life: Arc<Life>,
     pub(super) program: Program,
+    /// The number by which the ledger knows this run.
+    pub(super) number: usize,
     pub(super) node: Node<Sim>,
+    /// The role that this copy plays, and the last time at which that had contact with its node.
+    role: Option<Role>,
+    heard: Arc<Mutex<Instant>>,
     /// The records that are queued without an outcome. A shutdown that reports none acknowledges them.
     pub(super) queued: Arc<Mutex<BTreeSet<usize>>>,
 }
@@ -54,13 +59,13 @@ impl Life {
         let is_wanted =
             |role| self.phase() < Phase::Abandoned || matches!(role, Role::Hold | Role::Operator(_));
         let roles = self.plan.roles.iter().filter(|(role, player)| *player == program && is_wanted(*role));
-        let tasks = roles.map(|(role, _)| (*role, spawn(run.clone().keep_playing(*role))));
+        let tasks = roles.map(|(role, _)| (*role, spawn(run.playing(*role).keep_playing(*role))));
         let (_workers, others): (Vec<_>, Vec<_>) = tasks.partition(|(role, _)| *role == Role::Worker);
         terminated().await;
         for (_, task) in others {
             task.end().await;
         }
-        run.shut_down().await;
+        run.shut_down(false).await;
         note(&format!("{program:?} has stopped"));
     }
 }
@@ -95,12 +100,39 @@ impl Run {
         };
         for (family, setup) in &plan.families {
             builder = options! { life, builder;
-                defaults(family.pattern(), setup.given_by(Giver::Node)) if has_channels && setup.giver == Giver::Node;
+                defaults(family.name(), setup.given_by(Giver::Node)) if has_channels && setup.giver == Giver::Node;
             };
         }
         let started = builder.start().await;
-        let node = started.inspect_err(|error| life.ledger().failed(program, None, since, error)).ok()?;
-        Some(Run { life: Arc::clone(life), program, node, queued: Arc::default() })
+        let who = Witness { program, role: None, opened: since, heard: since };
+        let node = started.inspect_err(|error| life.ledger().failed(&who, error)).ok()?;
+        let number = life.ledger().new_run();
+        let life = Arc::clone(life);
+        Some(Run { life, program, number, node, role: None, heard: Arc::default(), queued: Arc::default() })
+    }
+
+    pub(super) fn playing(&self, role: Role) -> Run {
+        Run { role: Some(role), heard: Arc::new(Mutex::new(now())), ..self.clone() }
+    }
+
+    pub(super) fn witness(&self, opened: Instant) -> Witness {
+        Witness { program: self.program, role: self.role, opened, heard: opened.max(*lock(&self.heard)) }
+    }
+
+    /// Notes that the role has had contact with its node since this time. No earlier fault excuses an error from now on.
+    pub(super) fn hear(&self, since: Instant) {
+        self.life.ledger().heard(&self.witness(Instant(0)));
+        *lock(&self.heard) = since;
+    }
+
+    /// Has the ledger judge an error of handles that were opened at this time.
+    pub(super) fn fail(&self, opened: Instant, error: &Error) {
+        self.life.ledger().failed(&self.witness(opened), error);
+    }
+
+    /// Returns the number by which the ledger knows a new sender. Only one of all partitions can create the first of them.
+    pub(super) fn new_sender(&self, channel: &ChannelName, opened: Instant) -> usize {
+        self.life.ledger().new_sender(self.number, channel, opened, channel.partition().is_none())
     }
 
     /// Opens the role's handles again after each end or error, as a supervisor would. The ledger judges the errors.
@@ -108,21 +140,25 @@ impl Run {
         let visits = role.flow().is_some_and(|flow| !self.life.plan.readings[&flow].follows);
         loop {
             let since = now();
+            *lock(&self.heard) = since;
             if let Err(error) = self.play(role).await {
-                self.life.ledger().failed(self.program, Some(role), since, &error);
+                self.fail(since, &error);
             }
             sleep(if visits { random(|rng| rng.pick(&[3, 10, 45])) * SECOND } else { 2 * SECOND }).await;
         }
     }
 
     /// Returns true if all records were acknowledged.
-    pub(super) async fn shut_down(&self) -> bool {
+    pub(super) async fn shut_down(&self, is_one_off: bool) -> bool {
         let since = now();
         let report = self.node.shutdown(SHUTDOWN_TIME).await;
         let mut ledger = self.life.ledger();
         match &report {
-            Ok(report) => ledger.stopped(self.program, since, report, &lock(&self.queued)),
-            Err(error) => ledger.failed(self.program, None, since, error),
+            Ok(report) => ledger.stopped(
+                Shutdown { program: self.program, run: self.number, is_one_off, began: since },
+                report,
+            ),
+            Err(error) => ledger.failed(&self.witness(since), error),
         }
         let is_complete = report.is_ok_and(|report| report.records == 0);
         if is_complete {

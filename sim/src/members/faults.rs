@@ -30,6 +30,13 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds the counts of another run.
+    pub fn add_counts(&mut self, other: &Report) {
+        for (what, count) in &other.counts {
+            *self.counts.entry(what).or_default() += count;
+        }
+    }
+
     pub(crate) fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }

@@ -15,6 +15,7 @@ use netchan_node::driver::{BoxFuture, TaskHandle, Timer};
 use netchan_proto::{Instant, Timestamp};
 use netchan_store::Clock;
 
+use super::bucket::Buckets;
 use super::datagrams::{Datagram, Ports};
 use super::lock;
 use super::machine::{Machines, Process};
@@ -38,6 +39,7 @@ pub(super) struct World {
     pub(super) machines: Machines,
     pub(super) sockets: Sockets,
     pub(super) ports: Ports,
+    pub(super) buckets: Buckets,
     pub(super) current: Process,
     trace: Trace,
     tasks: BTreeMap<u64, Spawned>,
@@ -79,6 +81,7 @@ pub fn block_on(seed: u64, prints: bool, main: impl Future<Output = ()> + Send +
         machines: Machines::default(),
         sockets: Sockets::default(),
         ports: Ports::default(),
+        buckets: Buckets::default(),
         current: Process::OUTSIDE,
         trace: Trace::new(prints),
         tasks: BTreeMap::new(),
@@ -137,7 +140,9 @@ fn poll(number: u64) {
     let Some((process, mut future, waker, is_cancelled)) = with(|world| {
         let task = world.tasks.get_mut(&number)?;
         if let Some(until) = world.machines.paused_until(task.process, world.schedule.now()) {
-            world.schedule.at(until, Event::Poll(number));
+            // Its threads resume in any order.
+            let delay = Duration::from_nanos(world.rng.among(0..=1_000_000));
+            world.schedule.at(until.plus(delay), Event::Poll(number));
             return None;
         }
         task.waker.reset();
@@ -287,6 +292,11 @@ pub fn wall_time() -> Timestamp {
     with(|world| world.clock.now())
 }
 
+/// Sets the clocks of all machines back.
+pub fn set_clock_back(time: Duration) {
+    with(|world| world.clock.jump(-(time.as_nanos() as i64)));
+}
+
 /// Waits for some time.
 pub async fn sleep(time: Duration) {
     timeout(time, std::future::pending::<()>()).await;
@@ -304,7 +314,10 @@ pub async fn timeout<T>(time: Duration, work: impl Future<Output = T>) -> Option
 
 /// Lets time pass while no task runs, as on suspended machines.
 pub fn freeze(time: Duration) {
-    with(|world| world.schedule.skip(time));
+    with(|world| {
+        world.schedule.skip(time);
+        world.clock.follow(world.schedule.now());
+    });
 }
 
 /// Draws from the run's random numbers.
@@ -314,5 +327,5 @@ pub fn random<T>(draw: impl FnOnce(&mut Rng) -> T) -> T {
 
 /// Adds a line to the trace.
 pub fn note(text: &str) {
-    with(|world| world.trace.note(world.schedule.now(), text, &[]));
+    with(|world| world.trace.note(world.schedule.now(), text));
 }

@@ -5,18 +5,18 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, Waker, ready};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use netchan_node::Error;
 use netchan_node::core::location::Location;
-use netchan_node::driver::Timer;
 use netchan_proto::Instant;
 use netchan_store::disk::SimDisk;
 use netchan_store::{Commit, Store, StoreError, StoreOptions};
 
-use super::executor::{SimTimer, drop_tasks, now, sleep, spawn, spawn_in, with};
-use crate::process_disk::{Changes, ProcessDisk};
+use super::executor::{drop_tasks, now, random, sleep, spawn, spawn_in, timeout, with};
+use super::lock;
+use crate::process_disk::{Changes, Failure, NextFailure, ProcessDisk};
 
 /// The data directory of every machine. No real file can be there, so a node finds none of those that it keeps beside its store.
 pub const DATA_DIR: &str = "/dev/null/netchan";
@@ -35,6 +35,9 @@ pub struct Process {
 #[derive(Default)]
 pub(super) struct Machines {
     disks: BTreeMap<Machine, SimDisk>,
+    failures: BTreeMap<Machine, NextFailure>,
+    /// The longest time that an access to each slow disk takes.
+    delays: BTreeMap<Machine, Duration>,
     /// The process that has opened each directory last.
     holders: BTreeMap<Machine, Process>,
     running: BTreeMap<Process, Running>,
@@ -93,11 +96,34 @@ impl Machine {
         })
     }
 
-    /// Returns true if the process that has opened the data directory last still runs.
-    pub fn has_holder(self) -> bool {
+    fn next_failure(self) -> NextFailure {
+        with(|world| Arc::clone(world.machines.failures.entry(self).or_default()))
+    }
+
+    /// Lets writes or syncs of the machine's disk fail, or ends that.
+    pub fn set_disk_failure(self, failure: Option<Failure>) {
+        *lock(&self.next_failure()) = failure;
+    }
+
+    /// Delays each commit and all other blocking work of the machine by up to this time, or ends that.
+    pub fn set_disk_delay(self, most: Option<Duration>) {
+        with(|world| match most {
+            Some(most) => world.machines.delays.insert(self, most),
+            None => world.machines.delays.remove(&self),
+        });
+    }
+
+    pub(super) async fn wait_for_disk(self) {
+        if let Some(most) = with(|world| world.machines.delays.get(&self).copied()) {
+            sleep(random(|rng| rng.time(most / 10, most))).await;
+        }
+    }
+
+    /// The process that has opened the data directory last, if that still runs.
+    pub fn holder(self) -> Option<Process> {
         with(|world| {
             let Machines { holders, running, .. } = &world.machines;
-            holders.get(&self).is_some_and(|holder| running.contains_key(holder))
+            holders.get(&self).copied().filter(|holder| running.contains_key(holder))
         })
     }
 
@@ -112,7 +138,8 @@ impl Machine {
 
     /// Starts a process, which ends with `main`.
     pub fn start(self, main: impl Future<Output = ()> + Send + 'static) -> Process {
-        let disk = ProcessDisk::recording(&self.disk(), with(|world| world.machines.observer.is_some()));
+        let is_observed = with(|world| world.machines.observer.is_some());
+        let disk = ProcessDisk::failing(&self.disk(), self.next_failure(), is_observed);
         let process = with(|world| {
             world.machines.started += 1;
             let process = Process { machine: self, number: world.machines.started };
@@ -156,6 +183,16 @@ impl Process {
 
     fn running<T>(self, act: impl FnOnce(&mut Running) -> T) -> Option<T> {
         with(|world| world.machines.running.get_mut(&self).map(act))
+    }
+
+    pub(super) fn disk(self) -> ProcessDisk {
+        self.running(|running| running.disk.clone()).expect("only a process has a disk")
+    }
+
+    /// Notes that the process has locked its machine's data directory.
+    pub(super) fn hold_directory(self) {
+        with(|world| world.machines.holders.insert(self.machine, self));
+        drop(self.running(|running| running.store.take()));
     }
 
     /// Returns true if the process has ended within the current step.
@@ -234,25 +271,47 @@ pub async fn terminated() {
     .await;
 }
 
-/// Opens the store of this machine, with a task in place of its threads.
+/// Opens the store of this machine.
 pub(super) fn open_directory(options: StoreOptions) -> Result<Location, Error> {
-    let process = Process::current();
-    let disk = process.running(|running| running.disk.clone()).expect("only a process has a disk");
-    let (clock, seed) = with(|world| (Arc::clone(&world.clock), Some(world.rng.number())));
-    let store =
-        match Store::open(Arc::new(disk), StoreOptions { commit: Commit::Manual, clock, seed, ..options }) {
-            Err(StoreError::Locked { .. }) => return Ok(Location::Socket(DATA_DIR.into())),
-            opened => opened?,
-        };
-    with(|world| world.machines.holders.insert(process.machine, process));
-    process.running(|running| running.store.replace(store.clone()));
-    let (committed, mut timer) = (store.clone(), SimTimer::since(now()));
-    let committer = poll_fn(move |cx| {
-        loop {
-            let due = committed.poll_commits(cx.waker()).map(|wait| timer.now().plus(wait));
-            ready!(timer.poll(due, cx));
-        }
-    });
-    drop(spawn(committer).detached());
+    let opened = Store::open(Arc::new(Process::current().disk()), simulated(options));
+    if let Err(StoreError::Locked { .. }) = opened {
+        return Ok(Location::Socket(DATA_DIR.into()));
+    }
+    // An opening that has failed has changed the disk too, as one that was killed.
+    Process::current().hold_directory();
+    let store = opened?;
+    run_store(&store);
     Ok(Location::Owned(store))
+}
+
+pub(super) fn simulated(options: StoreOptions) -> StoreOptions {
+    let clock = with(|world| Arc::clone(&world.clock));
+    let seed = Some(random(|rng| rng.number()));
+    StoreOptions { commit: Commit::Manual, clock, seed, ..options }
+}
+
+/// Gives a store of the current process a task in place of its threads.
+pub(super) fn run_store(store: &Store) {
+    let process = Process::current();
+    process.running(|running| running.store.replace(store.clone()));
+    let store = store.clone();
+    let committer = async move {
+        loop {
+            process.machine.wait_for_disk().await;
+            let due_in = poll_fn(|cx| Poll::Ready(store.poll_commits(cx.waker()))).await;
+            woken(due_in).await;
+        }
+    };
+    drop(spawn(committer).detached());
+}
+
+/// Waits until the task is woken for any reason, but at most for this time.
+async fn woken(most: Option<Duration>) {
+    let mut has_waited = false;
+    let wake =
+        poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending });
+    match most {
+        Some(most) => drop(timeout(most, wake).await),
+        None => wake.await,
+    }
 }

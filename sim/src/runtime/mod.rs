@@ -1,6 +1,6 @@
 //! A [`Runtime`] in one thread, on which unchanged nodes run. A seed decides the order of tasks, and time jumps to the next event.
 //!
-//! Blocking work is one step, so races between threads are left to loom. TLS and buckets are not simulated.
+//! Blocking work is one step, so races between threads are left to loom. TLS is not simulated.
 //!
 //! | file | contents |
 //! |---|---|
@@ -8,7 +8,9 @@
 //! | `machine` | machines with their disks, and processes |
 //! | `sockets` | listeners and streams, and the faults of a machine's line |
 //! | `datagrams` | UDP sockets, and their losses |
+//! | `bucket` | the bucket, and the thread of each replica |
 
+mod bucket;
 mod datagrams;
 mod executor;
 mod machine;
@@ -29,11 +31,16 @@ use netchan_node::driver::{Accepted, BoxFuture, ConnectWith, Datagrams, Keepaliv
 use netchan_node::{Error, ErrorKind, NodeConfig, Remote, Runtime, Sender};
 use netchan_proto::Instant;
 use netchan_proto::conn::Outbound;
-use netchan_store::StoreOptions;
+use netchan_store::bucket::{BucketOptions, Replica};
+use netchan_store::{Store, StoreOptions};
 
+pub use self::bucket::{bucket, set_bucket_faults};
 use self::executor::{SimTimer, with};
-pub use self::executor::{Task, block_on, freeze, note, now, random, sleep, spawn, timeout, wall_time};
+pub use self::executor::{
+    Task, block_on, freeze, note, now, random, set_clock_back, sleep, spawn, timeout, wall_time,
+};
 pub use self::machine::{DATA_DIR, Machine, Process, observe, terminated};
+pub use self::sockets::KEEPALIVE;
 use self::sockets::{Listener, Port, Stream};
 
 /// Locks a mutex. Only `Send` needs one here, since all tasks have the same thread.
@@ -99,6 +106,7 @@ impl Runtime for Sim {
         let slot = Arc::clone(&result);
         let task = spawn(async move {
             sleep(random(|rng| rng.time(Duration::from_micros(10), Duration::from_millis(10)))).await;
+            Process::current().machine.wait_for_disk().await;
             *lock(&slot) = Some(work());
         })
         .detached();
@@ -157,6 +165,14 @@ impl Runtime for Sim {
 
     fn open_directory(_: &Path, options: StoreOptions) -> Result<Location, Error> {
         machine::open_directory(options)
+    }
+
+    fn start_replica(_: &Path, options: &BucketOptions) -> Result<Option<Arc<Replica>>, Error> {
+        bucket::start_replica(options)
+    }
+
+    fn open_owned_store(replica: &Replica, options: StoreOptions) -> Result<Store, Error> {
+        bucket::open_store(replica, options)
     }
 
     fn adapt(config: NodeConfig) -> NodeConfig {

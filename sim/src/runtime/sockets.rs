@@ -19,7 +19,7 @@ use crate::network::{Ending, LinkConditions, LinkId, Network, Read, Socket, Wake
 use crate::rng::Rng;
 
 /// The time after which the system gives up a silent connection.
-const KEEPALIVE: Duration = Duration::from_secs(30);
+pub const KEEPALIVE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Port {
@@ -27,6 +27,7 @@ pub(super) enum Port {
     Unix(Machine),
 }
 
+#[derive(Default)]
 pub(super) struct Sockets {
     network: Network,
     listeners: BTreeMap<Port, (Process, Weak<Mutex<Backlog>>)>,
@@ -35,13 +36,6 @@ pub(super) struct Sockets {
     offline_until: BTreeMap<Machine, Instant>,
     /// The lines that are long, with their round trips.
     round_trips: BTreeMap<Machine, Duration>,
-}
-
-impl Default for Sockets {
-    fn default() -> Sockets {
-        let (listeners, open, offline_until, round_trips) = Default::default();
-        Sockets { network: Network::untapped(), listeners, open, offline_until, round_trips }
-    }
 }
 
 struct Open {

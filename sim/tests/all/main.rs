@@ -1,9 +1,7 @@
-//! A few seeds of the simulator. The slow tests run hundreds, and the other simulations.
+//! One seed of whole nodes. The slow tests run a hundred, and the other simulations.
 
 #[test]
-fn all_guarantees_hold_in_the_first_seeds() {
-    for seed in 0..3 {
-        assert_eq!(netchan_sim::run(seed, false).violation, None, "seed {seed}");
-    }
-    assert_eq!(netchan_sim::run_workers(0, false).violation, None);
+#[cfg(unix)] // its programs share a data directory
+fn all_guarantees_hold_in_the_first_seed() {
+    assert_eq!(netchan_sim::life::run(0, false).violation, None);
 }

@@ -1,9 +1,7 @@
 //! Many seeds of each simulation.
 
-mod appends;
 mod bucket;
 #[cfg(unix)] // its programs share a data directory
 mod life;
 mod links;
 mod members;
-mod seeds;

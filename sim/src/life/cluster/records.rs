@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netchan_proto::{LogId, Offset, Position, Record};
+use netchan_proto::{LogId, Position, Record};
 
 use super::Cluster;
 use super::plan::{JOBS, Plan, Role, TWINS};
-use crate::audit::read_from;
+use crate::audit::read_all;
 
 /// The name of each log, and the ids of its records by offset.
 pub(super) type Stored = BTreeMap<LogId, (String, Vec<usize>)>;
@@ -190,11 +190,9 @@ impl Cluster {
         for store in sites.into_iter().map(|(machine, _)| machine.copy_of_store()) {
             for (id, name) in store.names() {
                 let log = store.open_existing(&name).ok().flatten().expect("a listed log opens");
-                match read_from(&log, Offset::ZERO, id_of) {
-                    Ok(found) => {
-                        stored.insert(id, (name.to_string(), found.into_iter().map(|(_, id)| id).collect()));
-                    }
-                    Err(violation) => self.state().judge(Err(violation.0)),
+                match read_all(&log, id_of) {
+                    Ok(ids) => drop(stored.insert(id, (name.to_string(), ids))),
+                    Err(violation) => self.state().judge(Err(violation)),
                 }
             }
         }

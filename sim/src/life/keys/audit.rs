@@ -9,7 +9,7 @@ use netchan_proto::NewRecord;
 
 use super::KeyPlan;
 use crate::life::families::Family;
-use crate::life::ledger::Ack;
+use crate::life::ledger::{Ack, Witness};
 use crate::life::plan::{Flow, HUB, Program, Role};
 use crate::life::program::Run;
 use crate::life::{FAR_PATIENCE, Life, SECOND};
@@ -29,7 +29,8 @@ impl Life {
         let auditor = AUDITOR.machine().start(async move {
             let (Some(run), since) = (Run::start(&life, AUDITOR).await, now()) else { return };
             if let Err(error) = run.audit(keys).await {
-                life.ledger().failed(AUDITOR, Some(Role::Searcher(HUB)), since, &error);
+                let role = Some(Role::Searcher(HUB));
+                life.ledger().failed(&Witness { role, ..run.witness(since) }, &error);
             }
         });
         if timeout(3 * FAR_PATIENCE, auditor.ended()).await.is_none() {
@@ -53,7 +54,7 @@ impl Run {
         }
         self.life.ledger().report.count("maps that equal the lookups");
         let sender = self.sender(Family::Prices.pattern()).open().await?;
-        let number = self.life.ledger().new_sender();
+        let number = self.new_sender(sender.name(), since);
         for _ in 0..LAST_WRITES.0 {
             let (id, payload) = self.life.ledger().new_record(sender.name(), number, Some(LAST_WRITES.1));
             sender.append([NewRecord::new(payload).key(KeyPlan::key(0))]).await?;

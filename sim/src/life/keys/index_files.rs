@@ -27,7 +27,7 @@ impl Life {
     }
 
     pub(in crate::life) fn spoil_index_files(&self, machine: Machine) {
-        if !self.plan.keys.is_some_and(|keys| keys.spoils_files) || machine.has_holder() {
+        if !self.plan.keys.is_some_and(|keys| keys.spoils_files) || machine.holder().is_some() {
             return;
         }
         self.archive_index_files(machine);

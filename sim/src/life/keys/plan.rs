@@ -6,7 +6,9 @@ use netchan_proto::{Keys, NewRecord};
 use crate::life::SECOND;
 use crate::life::coverage::chance;
 use crate::life::families::{Family, Setup};
-use crate::life::plan::{DEVICE, Fault, Flow, HUB, Order, Plan, Program, Reading, Role, draw_roles};
+use crate::life::plan::{
+    DEVICE, Fault, Flow, HUB, Order, Plan, Program, Reading, Role, draw_roles, keep_clock_for_restores,
+};
 use crate::rng::Rng;
 use crate::runtime::random;
 
@@ -67,7 +69,9 @@ impl Plan {
         };
         let share = rng.pick(&[20, 40, 70]);
         plan.faults = vec![Fault::Restart];
-        plan.faults.extend(Fault::OTHERS.into_iter().filter(|_| rng.percent(share)));
+        plan.faults
+            .extend(Fault::OTHERS.into_iter().filter(|fault| *fault != Fault::Damage && rng.percent(share)));
+        keep_clock_for_restores(&mut plan.faults);
         plan.faults.extend((keys.spoils_files && rng.percent(60)).then_some(Fault::Maintenance));
         Plan { keys: Some(keys), ..plan }
     }

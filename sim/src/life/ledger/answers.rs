@@ -6,6 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use netchan_proto::settings::Setting;
 use netchan_proto::{ChannelName, Instant, Keys, Position, Record};
 
+use super::excuses::{File, Span};
 use super::logs::{History, Place};
 use super::removals::Removal;
 use super::{Cause, Ledger};
@@ -58,7 +59,7 @@ impl Place {
         self.record.key().is_some_and(|own| own == key.as_bytes())
     }
 
-    fn is(&self, record: &Record) -> bool {
+    pub(super) fn is(&self, record: &Record) -> bool {
         let parts = |it: &Record| (it.offset, it.timestamp, it.key().cloned(), it.payload.clone());
         parts(&self.record) == parts(record) && self.record.as_ref().headers == record.as_ref().headers
     }
@@ -106,7 +107,15 @@ impl Ledger {
             matches!(cause, Cause::Change(of) if *of == name)
                 || *cause == Cause::Fault(Fault::Restore, machine)
         };
-        if !self.is_happening(is_cause) || [before, keys].contains(&Keys::Latest) {
+        // A change that has failed may take effect when the log is opened again.
+        let has_failed = |order: &Span| {
+            matches!(&order.cause, Cause::Change(of) if *of == name)
+                && order.to >= self.logs[index].created
+                && self.happened(order.from, order.to, |cause| *cause == Cause::Failed(machine, File::State))
+        };
+        if !(self.is_happening(is_cause) || self.spans.iter().any(has_failed))
+            || [before, keys].contains(&Keys::Latest)
+        {
             self.violate(format!("the keys of {name} change from {before} to {keys} by themselves"));
         }
     }

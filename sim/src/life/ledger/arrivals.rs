@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netchan_proto::{ChannelName, Instant, LogId, Record};
 
+use super::excuses::{Excuse, File, RECOVERY, Route, before_recovery, first_excuse};
 use super::logs::{History, Place};
-use super::{AFTERMATH, Cause, Ledger, before_aftermath};
+use super::{Cause, Ledger};
 use crate::life::SECOND;
+use crate::life::families::Family;
 use crate::life::plan::{Fault, Flow, HUB, Program};
 use crate::runtime::{Machine, note, now};
 
@@ -16,11 +18,27 @@ const DELETIONS_THAT_DROP_ORPHANS: usize = 8;
 /// A projection's channels, each with the places of its records.
 pub(in crate::life) type View = BTreeMap<ChannelName, BTreeSet<usize>>;
 
+#[derive(Clone, Copy)]
+pub(super) struct Arrival {
+    at: Instant,
+    /// The time of the commit that covers it.
+    committed: Option<Instant>,
+}
+
+impl Arrival {
+    pub(super) fn now() -> Arrival {
+        Arrival { at: now(), committed: None }
+    }
+
+    pub(super) fn is_committed(&self) -> bool {
+        self.committed.is_some()
+    }
+}
+
 /// All that the reader of a flow has got. Records are known by their places.
 #[derive(Default)]
 pub(super) struct Reader {
-    /// Each record that has arrived, and whether that is committed.
-    pub(super) arrivals: BTreeMap<usize, bool>,
+    pub(super) arrivals: BTreeMap<usize, Arrival>,
     /// The records that the open receiver has got since its last commit.
     pub(super) uncommitted: BTreeSet<usize>,
     /// The records that it was told to discard. They must arrive again if their log still has them.
@@ -32,10 +50,27 @@ pub(super) struct Reader {
     pub(super) began: Option<Instant>,
     /// The last time at which its cursors certainly were not silent.
     pub(super) heard: Instant,
-    /// The last time at which it was told of deletions whose records cannot be named.
-    pub(super) warned: Option<Instant>,
+    /// The time at which it began to open its last handle, also if that has failed since.
+    pub(super) visited: Instant,
+    /// The time of its last commit.
+    pub(super) committed: Instant,
+    /// The deleted logs that it was told of without being told which records it has missed.
+    pub(super) warned_of: BTreeSet<usize>,
+    /// The time up to which its open receiver has been told of deletions, and the time up to which that is committed.
+    pub(super) deletions_told: Instant,
+    pub(super) deletions_committed: Instant,
     /// The logs whose copy it has given up with an error.
     pub(super) given_up: BTreeSet<usize>,
+}
+
+impl Reader {
+    /// Allows the records at these places to arrive once more.
+    pub(super) fn forget_commits(&mut self, is_meant: impl Fn(usize) -> bool) {
+        self.uncommitted.retain(|place| !is_meant(*place));
+        for (_, arrival) in self.arrivals.iter_mut().filter(|(place, _)| is_meant(**place)) {
+            arrival.committed = None;
+        }
+    }
 }
 
 impl Ledger {
@@ -43,15 +78,19 @@ impl Ledger {
         self.readers.entry(flow).or_default()
     }
 
-    pub(in crate::life) fn opened(&mut self, flow: Flow) {
+    pub(in crate::life) fn opened(&mut self, flow: Flow, since: Instant) {
         note(&format!("{flow:?} is opened"));
-        self.reader(flow).uncommitted.clear();
-        self.reader(flow).opened = Some(now());
+        let reader = self.reader(flow);
+        reader.uncommitted.clear();
+        reader.opened = Some(now());
+        reader.visited = since;
+        reader.deletions_told = reader.deletions_committed;
     }
 
     /// The reader has no position.
     pub(in crate::life) fn starts_anew(&mut self, flow: Flow) {
         self.reader(flow).began = None;
+        self.reader(flow).forget_commits(|_| true);
     }
 
     /// A restore has taken the cursors of a machine back to this time.
@@ -62,7 +101,7 @@ impl Ledger {
         }
     }
 
-    fn place_of(&mut self, flow: Flow, record: &Record) -> Option<usize> {
+    pub(super) fn place_of(&mut self, flow: Flow, record: &Record) -> Option<usize> {
         let id = self.identify(record);
         let is_it = |place: &Place| {
             (place.offset, place.time, self.logs[place.log].family)
@@ -81,28 +120,70 @@ impl Ledger {
     /// Returns the record's place.
     pub(in crate::life) fn arrived(&mut self, flow: Flow, record: &Record) -> Option<usize> {
         let place = self.place_of(flow, record)?;
-        let Place { id, offset, written, .. } = self.places[place];
+        let Place { id, offset, .. } = self.places[place];
         note(&format!("#{id} arrives in {flow:?} at offset {offset}"));
         self.report.count("arrivals");
-        let reader = self.reader(flow);
-        let (is_repeated, is_committed) =
-            (!reader.uncommitted.insert(place), reader.arrivals.insert(place, false) == Some(true));
-        if (is_repeated || is_committed) && !self.is_undone(HUB, written) {
-            let when = if is_repeated { "in one receiver" } else { "after its commit" };
-            self.violate(format!("{flow:?}: #{id} arrives again {when}"));
+        if !self.reader(flow).uncommitted.insert(place) {
+            self.violate(format!("{flow:?}: #{id} arrives again in one receiver"));
+        }
+        if let Some(earlier) =
+            self.reader(flow).arrivals.insert(place, Arrival::now()).filter(Arrival::is_committed)
+        {
+            self.judge(self.excuse_lost_commit(flow, &earlier), || {
+                format!("{flow:?}: #{id} arrives again after its commit")
+            });
         }
         Some(place)
     }
 
+    /// A restore takes cursors back with the channels (docs/backup.md).
+    pub(super) fn excuse_lost_commit(&self, flow: Flow, arrival: &Arrival) -> Excuse {
+        let is_undone = self.is_undone(flow.source().machine(), arrival.at, arrival.committed?);
+        first_excuse([("excuse: a restore takes a commit back", is_undone)])
+    }
+
     pub(in crate::life) fn committed(&mut self, flow: Flow) {
         note(&format!("{flow:?} is committed"));
-        self.reader(flow).began.get_or_insert(now());
-        for place in std::mem::take(&mut self.reader(flow).uncommitted) {
+        let reader = self.readers.entry(flow).or_default();
+        reader.began.get_or_insert(now());
+        reader.committed = now();
+        reader.deletions_committed = reader.deletions_told;
+        for place in std::mem::take(&mut reader.uncommitted) {
             // A commit leaves out deleted channels.
-            let is_committed = self.logs[self.places[place].log].gone.is_none();
-            self.reader(flow).arrivals.insert(place, is_committed);
-            self.reader(flow).heard = now();
+            let committed = self.logs[self.places[place].log].gone.is_none().then(now);
+            reader.arrivals.entry(place).and_modify(|arrival| arrival.committed = committed);
+            reader.heard = now();
         }
+    }
+
+    /// Judges the first record of a log that a receiver of new records has got, or the beginning of its gap. The receiver knew the
+    /// channels at `knew`, and reads each later one from its first record.
+    pub(in crate::life) fn began_late(
+        &mut self,
+        program: Program,
+        opened: Instant,
+        knew: Instant,
+        log: LogId,
+        offset: u64,
+    ) {
+        let Some(log) = self.log_with(log).map(|log| &self.logs[log]).filter(|log| log.created > knew) else {
+            return;
+        };
+        let text =
+            format!("a receiver begins at {offset} of {}, which was created after its start", log.name);
+        self.report.count("channels after the start of a receiver");
+        if offset > 0 {
+            let was_interrupted = self.was_interrupted(Route { from: program, to: HUB }, opened);
+            self.judge(
+                first_excuse([("excuse: a receiver has not reached its node", was_interrupted)]),
+                || text,
+            );
+        }
+    }
+
+    /// The time at which a log was deleted.
+    pub(in crate::life) fn gone_at(&self, log: LogId) -> Option<Instant> {
+        self.logs[self.log_with(log)?].gone.map(|(at, _)| at)
     }
 
     /// A record has been written to a log. If that is a copy, the push is at work.
@@ -113,34 +194,6 @@ impl Ledger {
             reader.began.get_or_insert(now());
             // The copy may have been under way for long, but not since before its record.
             reader.heard = reader.heard.max(written.unwrap_or_default());
-        }
-    }
-
-    pub(in crate::life) fn begin_job(&mut self, program: Program, job: &Record) {
-        let Some(place) = self.place_of(Flow::Jobs, job) else { return };
-        let id = self.places[place].id;
-        note(&format!("#{id} is begun by {program:?}"));
-        self.report.count("jobs");
-        if let Some((first, worker)) = self.jobs_begun.insert(place, (now(), program))
-            // The answer to a job fails once its queue is gone.
-&& self.logs[self.places[place].log].gone.is_none()
-&& !self.affected(first, |cause| cause.is_rough() || *cause == Cause::JobsLeft)
-        {
-            let is_holder = |cause: &Cause| matches!(cause, Cause::Stopped(other) if other.machine() == HUB && *other != worker);
-            let state = if self.has_had(Flow::Jobs, place) { "finished" } else { "unfinished" };
-            let stopped =
-                if self.happened(first, now(), is_holder) { "its queue's node" } else { "its worker" };
-            self.violate(format!("the {state} job #{id} runs again after a clean stop of {stopped}"));
-        }
-    }
-
-    pub(in crate::life) fn end_job(&mut self, job: &Record, is_done: bool) {
-        let Some(place) = self.place_of(Flow::Jobs, job) else { return };
-        note(&format!("#{} has ended; done: {is_done}", self.places[place].id));
-        if is_done {
-            self.reader(Flow::Jobs).arrivals.insert(place, false);
-        } else {
-            self.jobs_begun.remove(&place);
         }
     }
 
@@ -182,12 +235,14 @@ impl Ledger {
         }
         match (flow, log.gone) {
             // Only the worker that is connected at the time hears of removed jobs, and only at its end (docs/workers.md).
-            (Flow::Jobs, gone) => gone.is_none() && *offset >= log.highest.0,
+            (Flow::Jobs, gone) => {
+                gone.is_none() && *offset >= log.highest.0 && !self.places[place].is_damaged
+            }
             // A hub that has lost a copy gets back only what the device still has (docs/fleets.md).
-            (_, Some((at, _))) => {
+            (_, Some(_)) => {
                 !self.has_had(flow, place)
                     && !self.is_behind_position(flow, place)
-                    && reader.warned < Some(at)
+                    && !reader.warned_of.contains(index)
                     && self.must_learn_of_end(flow, log)
             }
             (_, None) => !reader.given_up.contains(index),
@@ -213,11 +268,22 @@ impl Ledger {
         let is_told = match flow {
             // Without a cursor, a push knows only of deletions during its run.
             Flow::Push if !reading.has_cursor => {
+                let route = Route { from: Program::Device, to: HUB };
+                let is_interruption = |cause: &Cause| {
+                    cause.is_absence_on(machine)
+                        || route.is_interrupted_by(cause)
+                        || route.is_slowed_by(cause)
+                };
+                // The report waits for the copies of earlier deletions, and so for a hub that is full.
+                let is_full =
+                    |copy: &History| copy.family == Family::Copies && copy.may_have_refused_since(gone);
+                let has_waited_in_vain = self.readers[&flow].visited > gone && self.logs.iter().any(is_full);
                 reading.follows
-                    && !self.happened(before_aftermath(log.created), gone.plus(AFTERMATH), Cause::is_fault)
+                    && !has_waited_in_vain
+                    && !self.happened(before_recovery(log.created), gone.plus(RECOVERY), is_interruption)
             }
             Flow::Push => true,
-            Flow::Rooms | Flow::Hosts => reading.reports_deletions,
+            Flow::Parts | Flow::Rooms | Flow::Hosts => reading.reports_deletions,
             // The receiver of one channel waits for a missing one, and has its position refused by the next (docs/receiving.md).
             // The oldest cursors of deleted channels are dropped (docs/limits.md).
             _ => {
@@ -228,9 +294,13 @@ impl Ledger {
             }
         };
         // A restore takes back the note of a deletion, and a full disk deletes without one.
+        // One that a failing disk has not stored is lost if the node stops before it can be.
+        let is_unstored = self.happened(gone, gone, |cause| *cause == Cause::Failed(machine, File::State))
+            && self.happened(gone, gone.plus(RECOVERY), |cause| cause.is_absence_on(machine));
         is_told
+            && !is_unstored
             && self.readers[&flow].began.is_some_and(|began| began < gone)
-            && !self.is_undone(machine, gone)
+            && !self.is_undone(machine, gone, gone)
             && !self.happened(gone, gone, |cause| *cause == Cause::Fault(Fault::FullDisk, machine))
     }
 

@@ -1,27 +1,35 @@
 //! Follows each log on the disks. Records are taken from the writes themselves, since retention may remove one in the step that writes it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use netchan_proto::batch::Batch;
 use netchan_proto::settings::Setting;
 use netchan_proto::{
-    ChannelName, Epoch, Instant, Keys, LogId, LogOptions, Record, Settings, Timestamp, WhenFull,
+    ChannelName, Durability, Epoch, Instant, Keys, LogId, LogOptions, Record, Settings, Timestamp, WhenFull,
 };
 use netchan_store::{Log, Store};
 
 use super::answers::Timeline;
 use super::cleaning::is_moved;
+use super::excuses::before_recovery;
 use super::removals::Removal;
 use super::{Cause, Ledger};
 use crate::life::families::{Family, Giver};
 use crate::life::{Coverage, SECOND};
-use crate::process_disk::Changes;
-use crate::runtime::{Machine, note, now};
+use crate::process_disk::{Changes, Write};
+use crate::runtime::{Machine, note, now, wall_time};
 
 /// The size of a segment without records.
 pub(super) const HEAD: u64 = 4096;
+
+/// The bytes of a batch.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Extent {
+    pub(super) segment: Arc<str>,
+    pub(super) bytes: Range<u64>,
+}
 
 /// A record in a log. A record has several places if it was copied, or lost and sent again.
 pub(super) struct Place {
@@ -34,9 +42,13 @@ pub(super) struct Place {
     /// The place that its log had before it. That stays so after a roll-back.
     pub(super) previous: Option<usize>,
     pub(super) written: Instant,
+    /// What the clock has shown then.
+    pub(super) clock: Timestamp,
     /// The bytes of the batch and of the segment's head that begin with it.
     pub(super) bytes: u64,
     pub(super) begins_segment: bool,
+    pub(super) batch: Extent,
+    pub(super) is_damaged: bool,
     /// The roll-back that has taken it away.
     pub(super) lost: Option<(Instant, Removal)>,
 }
@@ -60,13 +72,17 @@ pub(super) struct History {
     /// The highest first offset and the highest end that it has had, before restores and roll-backs.
     pub(super) highest: (u64, u64),
     pub(super) rolled_back: Option<Instant>,
+    /// A write or sync has failed, and the log has not been seen at work since.
+    pub(super) is_in_doubt: bool,
+    /// The time at which its seal was acknowledged.
+    pub(super) sealed: Option<Instant>,
     /// `None` until the log has been open.
     pub(super) options: Option<LogOptions>,
     pub(super) expiry: Settings,
     /// Its size when that was last seen, and all that was written since.
     bytes: u64,
-    /// The last time at which it was close to its ceiling.
-    pub(super) was_full: Option<Instant>,
+    /// The last time at which it may have refused records.
+    refused: Option<Instant>,
     pub(super) keys: Timeline<Keys>,
     /// The time at which the last lookup began that it has answered.
     pub(super) looked_up: Option<Instant>,
@@ -88,12 +104,32 @@ impl History {
         self.firsts.set(first);
     }
 
-    fn is_on(&self, machine: Machine) -> bool {
+    pub(super) fn has_existed_since(&self, time: Instant) -> bool {
+        self.gone.is_none_or(|(at, _)| at >= time)
+    }
+
+    /// Returns true if records were removed, lost or deleted since this time.
+    pub(super) fn has_removed_since(&self, time: Instant) -> bool {
+        self.firsts.since(time).any(|first| first != self.first) || self.rolled_back >= Some(time)
+    }
+
+    pub(super) fn may_have_refused_since(&self, time: Instant) -> bool {
+        self.refused >= Some(before_recovery(time)) || (self.may_refuse() && self.has_existed_since(time))
+    }
+
+    /// Returns true if it is close to its ceiling, and may be unable to make room.
+    fn may_refuse(&self) -> bool {
+        let retention = self.options.unwrap_or_default().retention;
+        let keeps = retention.is_queue() || retention.keep_records.or(retention.keep_bytes).is_some();
+        self.is_nearly_full() && (keeps || retention.when_full != WhenFull::TrimOldest)
+    }
+
+    pub(super) fn is_on(&self, machine: Machine) -> bool {
         self.gone.is_none() && self.family.machine() == machine
     }
 
-    /// Returns true if it may refuse records, which it does from an eighth below its ceiling on.
-    pub(super) fn is_nearly_full(&self) -> bool {
+    /// Returns true if it may count as full, which it does from an eighth below its ceiling on.
+    fn is_nearly_full(&self) -> bool {
         self.options
             .and_then(|it| it.retention.ceiling)
             .is_some_and(|ceiling| self.bytes + ceiling / 8 + 2 * HEAD >= ceiling)
@@ -111,10 +147,15 @@ impl Ledger {
         // An expiry is changed by a mere write to the state log.
         let must_look = !changes.entries.is_empty()
             || copy.is_some()
-            || self.is_happening(|cause| matches!(cause, Cause::Change(_)));
+            || self.is_happening(|cause| matches!(cause, Cause::Change(_)))
+            || !changes.failures.is_empty()
+            || self.logs.iter().any(|log| log.is_in_doubt && log.is_on(machine));
         let listed = must_look.then(|| self.list(store));
-        for (path, bytes) in changes.writes {
-            self.written(path, bytes);
+        for path in &changes.failures {
+            self.disk_failed(machine, path);
+        }
+        for write in changes.writes {
+            self.written(write);
         }
         if let Some(listed) = listed {
             self.look(machine, store, &listed, &changes.entries, None);
@@ -161,9 +202,11 @@ impl Ledger {
                     firsts: Timeline::default(),
                     highest: (0, 0),
                     rolled_back: None,
+                    is_in_doubt: false,
+                    sealed: None,
                     options: None,
                     bytes: 0,
-                    was_full: None,
+                    refused: None,
                     keys: Timeline::default(),
                     looked_up: None,
                     is_spoiled: false,
@@ -174,8 +217,13 @@ impl Ledger {
                 self.logs.len() - 1
             });
             // A restore brings deleted logs back.
-            let log = &mut self.logs[index];
-            log.has_returned |= log.gone.take().is_some();
+            if self.logs[index].gone.take().is_some() {
+                self.logs[index].has_returned = true;
+                // A reader may have dropped its position at the deletion, and then begins the log again.
+                for reader in self.readers.values_mut() {
+                    reader.forget_commits(|place| self.places[place].log == index);
+                }
+            }
             index
         };
         store.names().into_iter().map(&mut index_of).collect()
@@ -185,36 +233,50 @@ impl Ledger {
         self.logs.iter().rposition(|log| log.id == id)
     }
 
-    fn written(&mut self, path: Arc<str>, bytes: Bytes) {
+    fn written(&mut self, Write { path, at, bytes }: Write) {
         let Some(index) = self.logs.iter().rposition(|log| path.starts_with(&log.directory)) else { return };
-        let (log, mut size) = (&mut self.logs[index], bytes.len() as u64);
+        let log = &mut self.logs[index];
+        let mut size = bytes.len() as u64;
+        let extent = Extent { segment: Arc::clone(&path), bytes: at..at + size };
         let Ok(batch) = Batch::verify(bytes, &log.id.0) else { return };
+        let records: Vec<Record> = batch.records().flatten().collect();
         // Recovery writes batches again that may not have been synced, and so does a checkpoint of the journal.
-        let is_known = |record: Record| {
-            log.places
-                .get(record.offset.0 as usize)
-                .is_some_and(|place| self.places[*place].time == record.timestamp)
+        let is_known = |record: &Record| {
+            let place = log.places.get(record.offset.0 as usize).map(|place| &self.places[*place]);
+            place.is_some_and(|place| place.epoch == batch.header().epoch && place.is(record))
         };
-        if batch.records().flatten().all(is_known) {
+        if records.iter().all(is_known) {
             return;
         }
-        let mut begins_segment = std::mem::replace(&mut log.segment, Arc::clone(&path)) != path;
-        if begins_segment {
+        let is_new_segment = std::mem::replace(&mut log.segment, Arc::clone(&path)) != path;
+        if is_new_segment {
             size += HEAD;
         }
         log.bytes += size;
-        if log.is_nearly_full() {
-            log.was_full = Some(now());
+        if log.may_refuse() {
+            log.refused = Some(now());
         }
-        let (epoch, is_new_segment) = (batch.header().epoch, begins_segment);
-        for record in batch.records().flatten() {
-            self.add_place(
-                index,
+        let cause = if log.is_in_doubt { Removal::Failure } else { Removal::Kill };
+        self.roll_back(index, batch.header().base_offset.0, cause);
+        self.check_appends(index, &records);
+        for (number, record) in records.into_iter().enumerate() {
+            let is_first = number == 0;
+            self.add_place(Place {
+                id: self.identify(&record),
+                log: index,
+                offset: record.offset.0,
+                time: record.timestamp,
+                epoch: batch.header().epoch,
                 record,
-                epoch,
-                std::mem::take(&mut size),
-                std::mem::take(&mut begins_segment),
-            );
+                previous: self.logs[index].places.last().copied(),
+                written: now(),
+                clock: wall_time(),
+                bytes: if is_first { size } else { 0 },
+                begins_segment: is_first && is_new_segment,
+                batch: extent.clone(),
+                is_damaged: false,
+                lost: None,
+            });
         }
         self.check_sum(index);
         if is_new_segment {
@@ -222,35 +284,28 @@ impl Ledger {
         }
     }
 
-    fn add_place(&mut self, log: usize, record: Record, epoch: Epoch, bytes: u64, begins_segment: bool) {
-        let (id, offset, time) = (self.identify(&record), record.offset.0, record.timestamp);
-        self.roll_back(log, offset, Removal::Kill);
-        assert_eq!(self.logs[log].end(), offset, "a write to {} was missed", self.logs[log].name);
-        note(&format!("#{id} is written to {} at {offset}", self.logs[log].name));
-        if is_moved(&record) {
-            self.check_move(id, log, &record);
+    fn add_place(&mut self, place: Place) {
+        let Place { id, log, offset, .. } = place;
+        let index = self.places.len();
+        let name = &self.logs[log].name;
+        assert_eq!(self.logs[log].end(), offset, "a write to {name} was missed");
+        note(&format!("#{id} is written to {name} at {offset}"));
+        if self.logs[log].sealed.is_some() {
+            self.violate(format!("#{id} is written to {name} after its seal"));
+        }
+        if is_moved(&place.record) {
+            self.check_move(id, log, &place.record);
         } else {
             self.check_duplicate(id, log);
+            self.check_sequence(id, log, index);
             self.check_condition(id, log);
+            self.check_partition(id, log, &place.record);
         }
         let history = &mut self.logs[log];
-        let previous = history.places.last().copied();
-        history.places.push(self.places.len());
+        history.places.push(index);
         history.highest.1 = history.highest.1.max(offset + 1);
-        self.sent[id].places.push(self.places.len());
-        self.places.push(Place {
-            id,
-            log,
-            offset,
-            time,
-            epoch,
-            record,
-            previous,
-            written: now(),
-            bytes,
-            begins_segment,
-            lost: None,
-        });
+        self.sent[id].places.push(index);
+        self.places.push(place);
         self.copied(id, log);
     }
 
@@ -284,7 +339,11 @@ impl Ledger {
     }
 
     fn look_at(&mut self, index: usize, store: &Store, log: &Log) {
+        self.settle_doubt(index, log);
         let Ok(options) = log.settings().map(|settings| settings.options) else { return };
+        if self.logs[index].may_refuse() {
+            self.logs[index].refused = Some(now());
+        }
         let (first, earlier) = (log.first().0, self.logs[index].options.replace(options));
         if earlier.is_none() {
             self.check_new_settings(index, &options, log.keys());
@@ -304,7 +363,7 @@ impl Ledger {
         history.begin_at(first);
         if options.retention.ceiling.is_some() {
             history.bytes = log.info().bytes;
-            history.was_full = history.is_nearly_full().then(now).or(history.was_full);
+            history.refused = history.may_refuse().then(now).or(history.refused);
         }
         if earlier != Some(options) || history.expiry.expires() {
             let plain = Settings::from(&LogOptions::default()).expire_idle(None).expire_at(None);
@@ -329,6 +388,11 @@ impl Ledger {
 
     fn check_new_settings(&mut self, index: usize, options: &LogOptions, keys: Keys) {
         let History { name, family, expiry, created, .. } = &self.logs[index];
+        // Results take after their queue, and a partition that was missing after the others.
+        let has_elders = self.logs.iter().any(|log| log.family == *family && log.created < *created);
+        if *family == Family::Results || (*family == Family::Parts && has_elders) {
+            return;
+        }
         let setup = &self.plan.families[family];
         let given = setup.given_by(if setup.giver == Giver::Node { Giver::Node } else { Giver::Creator });
         let has_options = given.apply_to(options) == *options && given.key_mode().unwrap_or_default() == keys;
@@ -342,7 +406,10 @@ impl Ledger {
     /// Makes each log of a machine what it was at that time.
     fn go_back(&mut self, machine: Machine, time: Instant) {
         let is_meant = |log: &History| log.family.machine() == machine;
-        self.logs.iter_mut().filter(|log| is_meant(log)).for_each(|log| log.places.clear());
+        for log in self.logs.iter_mut().filter(|log| is_meant(log)) {
+            log.places.clear();
+            log.sealed.take_if(|at| *at > time);
+        }
         for index in 0..self.places.len() {
             let place = &mut self.places[index];
             if !is_meant(&self.logs[place.log]) {
@@ -362,13 +429,17 @@ impl Ledger {
         for index in 0..self.logs.len() {
             let log = store.get_open(&self.logs[index].name).filter(|log| log.id() == self.logs[index].id);
             if let Some(log) = log.filter(|_| self.logs[index].is_on(machine)) {
-                self.roll_back(index, log.written().0, cause);
+                let has_failed = std::mem::take(&mut self.logs[index].is_in_doubt) && cause == Removal::Kill;
+                self.roll_back(index, log.written().0, if has_failed { Removal::Failure } else { cause });
+                if self.logs[index].sealed.is_some() && !log.is_sealed() {
+                    self.violate(format!("{} has lost its seal", self.logs[index].name));
+                }
             }
         }
     }
 
     /// Takes the records from `end` on out of a log, and returns the `cause`.
-    fn roll_back(&mut self, log: usize, end: u64, cause: Removal) -> Removal {
+    pub(super) fn roll_back(&mut self, log: usize, end: u64, cause: Removal) -> Removal {
         while self.logs[log].end() > end
             && let Some(place) = self.logs[log].places.pop()
         {
@@ -378,13 +449,21 @@ impl Ledger {
     }
 
     fn lose(&mut self, place: usize, cause: Removal) {
+        let Place { id, log, .. } = self.places[place];
+        let syncs = self.logs[log].options.is_some_and(|options| options.durability == Durability::Sync);
+        let was_visible = self.readers.values().any(|reader| reader.arrivals.contains_key(&place));
+        if syncs && was_visible && cause != Removal::Restore {
+            self.violate(format!("#{id} was received from a channel that syncs, and is lost by {cause:?}"));
+        }
         let Place { id, log, lost, .. } = &mut self.places[place];
         let history = &mut self.logs[*log];
         note(&format!("#{id} is lost from {}: {cause:?}", history.name));
         lost.get_or_insert((now(), cause));
         history.rolled_back = Some(now());
         history.removals_seen.insert(cause);
-        self.lost_by_sender[self.sent[*id].sender].push(*id);
+        if self.sent[*id].family == history.family {
+            self.senders[self.sent[*id].sender].lost.push(*id);
+        }
     }
 
     pub(super) fn names_where(

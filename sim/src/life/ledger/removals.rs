@@ -3,15 +3,17 @@
 //! A record is needed while a queue has not finished it, or while its channel holds records for a cursor whose reader has not got it.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use netchan_proto::{ChannelName, Instant, LogOptions, Retention, WhenFull};
 use netchan_store::Store;
 
-use super::logs::History;
+use super::excuses::Route;
+use super::logs::{History, Place};
 use super::{Cause, Ledger};
-use crate::life::LONG_SILENCE;
 use crate::life::families::{Family, NEVER_FREE, SHORT_IDLE};
-use crate::life::plan::{APPS, Fault, Flow};
+use crate::life::plan::{Fault, Flow, HUB, Program};
+use crate::life::{DAY, LONG_SILENCE, SECOND};
 use crate::runtime::{Machine, note, now, wall_time};
 
 /// The bytes that a log may have had beyond those of its records: the heads of empty segments.
@@ -39,8 +41,10 @@ pub(super) enum Removal {
     Idle,
     Restore,
     PowerCut,
-    /// A write had failed, or was under way when its process died.
+    /// A write had no space, or was under way when its process died.
     Kill,
+    /// A write or sync has failed.
+    Failure,
 }
 
 impl Ledger {
@@ -89,7 +93,7 @@ impl Ledger {
         if Some(left) < retention.keep_records || Some(bytes) < retention.keep_bytes {
             return Err("it keeps less than its minimum".to_owned());
         }
-        let newest = log.places[..range.end as usize].last().map(|place| self.places[*place].time);
+        let newest = log.places[..range.end as usize].last().map(|place| self.age_of(&self.places[*place]));
         let before = bytes + self.bytes_in(log, range);
         let is_short =
             self.affected(now(), |cause| *cause == Cause::Fault(Fault::FullDisk, log.family.machine()));
@@ -97,7 +101,7 @@ impl Ledger {
         let Retention { max_age, max_bytes, max_records, min_free, .. } = *retention;
         let has_limit = max_age.is_some() || max_bytes.or(max_records).or(min_free).is_some();
         let causes = [
-            (Removal::Age, max_age.zip(newest).is_some_and(|(age, time)| wall_time().since(time) >= age)),
+            (Removal::Age, max_age.zip(newest).is_some_and(|(most, age)| age >= most)),
             (Removal::Size, max_bytes.is_some_and(|most| bytes >= most)),
             (Removal::Count, max_records.is_some_and(|most| left >= most)),
             (Removal::FreeSpace, min_free.is_some_and(|least| least == NEVER_FREE || is_short)),
@@ -109,6 +113,23 @@ impl Ledger {
             return causes.next().ok_or_else(|| "no limit is reached".to_owned());
         };
         causes.find(|cause| *cause == Removal::TrimOldest && !retention.is_queue()).ok_or(need)
+    }
+
+    /// The most time that has passed since the node gave a record its time. It does so before the write, which a full disk delays.
+    fn age_of(&self, place: &Place) -> Duration {
+        let is_clock_behind =
+            self.happened(Instant(0), now(), |cause| matches!(cause, Cause::Fault(Fault::ClockBack, _)));
+        if !is_clock_behind {
+            return wall_time().since(place.time);
+        }
+        // The node does not notice a change of the clock between two records that it shows within a second (docs/storage.md).
+        let hides_change = |later: &&Place| {
+            let is_close = |earlier: usize| later.time.since(self.places[earlier].time) < SECOND;
+            later.time <= later.clock && later.previous.is_some_and(is_close)
+        };
+        let oldest = std::iter::successors(Some(place), |place| Some(&self.places[place.previous?]))
+            .find(|it| !hides_change(it));
+        now().since(self.sent[oldest.unwrap_or(place).id].at)
     }
 
     /// Judges that a log is gone, and returns the cause.
@@ -132,15 +153,16 @@ impl Ledger {
 
     fn objection_to_idle(&self, log: &History, store: &Store) -> Option<String> {
         let written = log.places.last().map_or(log.created, |place| self.places[*place].written);
-        // The node takes a record's time before it writes the record, which a full disk delays.
-        let newest = log.places.last().map(|place| self.places[*place].time);
-        let unused = newest.map_or(now().since(log.created), |time| wall_time().since(time));
+        let unused =
+            log.places.last().map_or(now().since(log.created), |place| self.age_of(&self.places[*place]));
         if log.expiry.expires_idle().is_none_or(|idle| unused < idle) {
             return Some(format!("it was written {unused:?} ago, and has {:?}", log.expiry));
         }
         // A node that has stopped since need not remember a lookup.
         let is_recent = |at: &Instant| Some(now().since(*at)) < log.expiry.expires_idle();
-        if let Some(at) = log.looked_up.filter(is_recent).filter(|at| !self.affected(*at, Cause::is_fault)) {
+        let is_remembered =
+            |at: &Instant| !self.affected(*at, |cause| cause.is_absence_on(log.family.machine()));
+        if let Some(at) = log.looked_up.filter(is_recent).filter(is_remembered) {
             return Some(format!("a key was looked up {:?} ago", now().since(at)));
         }
         let (range, retention) = (log.first..log.end(), log.options.unwrap_or_default().retention);
@@ -155,14 +177,12 @@ impl Ledger {
         let is_connected = |flow: Flow| {
             self.plan.readings[&flow].follows && self.readers[&flow].opened.is_some_and(|at| at < written)
         };
-        let is_on_app = |cause: &Cause| matches!(cause, Cause::Fault(fault, machine) if *fault != Fault::Silence && APPS.contains(machine));
-        let is_app = |cause: &Cause| {
-            is_on_app(cause) || matches!(cause, Cause::Stopped(program) if APPS.contains(&program.machine()))
+        let is_undisturbed = |route: Route| {
+            let is_stop = |cause: &Cause| matches!(cause, Cause::Stopping(it) | Cause::Crashed(it) | Cause::Away(it) if *it == route.from);
+            !self.affected(written, |cause| route.is_interrupted_by(cause) || is_stop(cause))
         };
-        if log.family == Family::Copies
-            && is_connected(Flow::Push)
-            && !self.affected(written, |cause| cause.is_fault() && !is_app(cause))
-        {
+        let is_push_undisturbed = is_undisturbed(Route { from: Program::Device, to: HUB });
+        if log.family == Family::Copies && is_connected(Flow::Push) && is_push_undisturbed {
             let mut sources = self.places_in(Family::Logs, self.places[place].id);
             if sources.any(|source| self.logs[source.log].gone.is_none()) {
                 return Some("the push is connected".to_owned());
@@ -173,7 +193,9 @@ impl Ledger {
         let mut flows = self.plan.flows_from(log.family);
         let flow =
             flows.find(|flow| is_connected(*flow) && self.readers[flow].arrivals.contains_key(&place))?;
-        (is_small && !self.affected(written, Cause::is_fault)).then(|| format!("{flow:?} is connected"))
+        let route = Route { from: self.plan.reader_of(flow)?, to: log.family.machine() };
+        (is_small && is_undisturbed(route) && !self.may_be_sealed(log))
+            .then(|| format!("{flow:?} is connected"))
     }
 
     /// Describes a need for one of these records, in a log that has had at most `bytes`. With `may_lapse`, silent cursors have none.
@@ -189,9 +211,10 @@ impl Ledger {
         retention.hold_cursors.filter(|most| bytes <= *most)?;
         self.plan.flows_from(log.family).find_map(|flow| {
             let places = log.places.get(range.start as usize..range.end as usize)?;
+            let mut readable = places.iter().filter(|place| !self.places[**place].is_damaged);
             let place =
-                places.iter().find(|place| self.is_wanted(flow, **place) && !self.has_had(flow, **place))?;
-            let is_silent = now().since(self.readers[&flow].heard) >= LONG_SILENCE;
+                readable.find(|place| self.is_wanted(flow, **place) && !self.has_had(flow, **place))?;
+            let is_silent = self.is_silent(flow);
             // A cursor that has changed in this step may have come after the removal.
             let mut cursors = store.cursors().list(None, None, usize::MAX).into_iter().filter(|cursor| {
                 cursor.key.cursor.as_str() == flow.cursor()
@@ -207,6 +230,14 @@ impl Ledger {
             (is_held && !(may_lapse && is_silent))
                 .then(|| format!("{flow:?} needs #{}", self.places[*place].id))
         })
+    }
+
+    /// A pattern that does not follow speaks up only at its start (docs/storage.md).
+    fn is_silent(&self, flow: Flow) -> bool {
+        let reader = &self.readers[&flow];
+        let is_visitor = flow.has_pattern() && !self.plan.readings[&flow].follows;
+        let heard = if is_visitor { reader.heard.min(reader.visited) } else { reader.heard };
+        now().since(heard) >= LONG_SILENCE
     }
 
     /// The most bytes that these records can take. Truncated records take theirs until their whole segment goes.
@@ -231,7 +262,12 @@ impl Ledger {
     /// Describes a channel that should expire now that nobody uses it: soon, or else `after_a_month`.
     pub(in crate::life) fn unexpired(&self, after_a_month: bool) -> Option<String> {
         let is_due = |log: &&History| if after_a_month { log.expiry.expires() } else { is_short_lived(log) };
-        let log = self.logs.iter().filter(|log| log.gone.is_none()).find(is_due)?;
+        // The moves of a cleaning count as a use (docs/many-channels.md), and may come only once a hold has lapsed.
+        let is_just_cleaned = |log: &History| {
+            let last = log.places.last().map(|place| &self.places[*place]);
+            after_a_month && last.is_some_and(|place| place.is_moved() && now().since(place.written) < DAY)
+        };
+        let log = self.logs.iter().filter(|log| log.gone.is_none() && !is_just_cleaned(log)).find(is_due)?;
         Some(format!("{} is abandoned, but does not expire with {:?}", log.name, log.expiry))
     }
 }

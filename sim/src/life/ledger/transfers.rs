@@ -2,9 +2,11 @@
 
 use netchan_proto::{Instant, Position, Record};
 
+use super::excuses::File;
 use super::logs::{History, Place};
 use super::{Cause, Ledger};
 use crate::life::families::Family;
+use crate::life::plan::HUB;
 use crate::runtime::{note, now};
 
 /// The header with an account's balance.
@@ -82,9 +84,13 @@ impl Ledger {
             return self.violate(format!("the transfer #{id} has a conflict, but is stored"));
         }
         let Some(log) = self.log_with(transfer.positions[0].log).map(|log| &self.logs[log]) else { return };
-        // A fault may have taken the record that was in the way.
+        // A crash or a failure may have taken the record that was in the way.
+        let is_loss = |cause: &Cause| match *cause {
+            Cause::Failed(_, File::Log(failed)) => self.logs[failed].id == log.id,
+            _ => *cause == Cause::NodeCrashed(HUB),
+        };
         let has_cause = log.gone.is_some()
-            || self.happened(since, now(), Cause::is_rough)
+            || self.happened(since, now(), is_loss)
             || transfer.positions.iter().any(|position| position.offset.0 < log.first)
             || self.objection_to_transfer(transfer, log).is_some();
         if !has_cause {

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use netchan_node::{Error, ErrorCause, ErrorKind};
-use netchan_proto::Instant;
+use netchan_proto::wire::GapReason;
 
+use super::Ledger;
 use super::logs::{History, Place};
 use super::removals::Removal;
-use super::{Cause, Ledger};
 use crate::life::families::Family;
 use crate::life::plan::{DEVICE, Flow, HUB};
 use crate::runtime::{note, now};
@@ -21,9 +21,11 @@ impl Ledger {
         let logs = self.logs_meant(flow, &error);
         let any = |is_so: fn(&History) -> bool| logs.iter().any(|log| is_so(&self.logs[*log]));
         let has_lost = any(|log| log.gone.is_some() || log.has_returned || log.rolled_back.is_some());
-        let machine = flow.source().machine();
         let (what, is_true) = match error.kind() {
-            ErrorKind::Gap { from, to, .. } => ("gaps", self.note_gap(flow, &logs, from.0..to.0)),
+            ErrorKind::Gap { from, to, why } => {
+                let what = if why == GapReason::Damaged { "gaps of damaged records" } else { "gaps" };
+                (what, self.note_gap(flow, &logs, from.0..to.0, why))
+            }
             ErrorKind::Truncated { end, .. } => {
                 let is_true = any(|log| log.rolled_back.is_some());
                 self.discard(flow, &logs, end.0);
@@ -36,20 +38,12 @@ impl Ledger {
             ErrorKind::Deleted | ErrorKind::OtherLog
                 if error.kind() == ErrorKind::Deleted || !flow.has_pattern() =>
             {
-                // The receiver of one channel cannot learn which records it has missed (docs/receiving.md).
                 let is_true = any(|log| log.gone.is_some() || log.has_returned)
                     || self.note_other_history(flow, &logs, &error);
-                if !flow.has_pattern() {
-                    (self.reader(flow).warned, self.reader(flow).opened) = (Some(now()), None);
-                }
+                self.note_deletion(flow, &logs);
                 ("reported deletions", is_true)
             }
-            ErrorKind::MissedDeletions => {
-                self.reader(flow).warned = Some(now());
-                let is_true = self.deletions_since(machine, Instant(0)) > LISTED_DELETIONS
-                    || self.is_undone(machine, Instant(0));
-                ("missed deletions", is_true)
-            }
+            ErrorKind::MissedDeletions => ("missed deletions", self.note_missed_deletions(flow)),
             _ => return Err(error),
         };
         note(&format!("{flow:?} is told {:?} of {:?}: {error}", error.kind(), error.log()));
@@ -73,19 +67,61 @@ impl Ledger {
     }
 
     /// Returns true if one of these logs no longer has the records, and the reader has not committed them.
-    fn note_gap(&mut self, flow: Flow, logs: &[usize], gap: Range<u64>) -> bool {
-        let is_removed = |log: &History| {
-            gap.end <= if log.gone.is_some() || log.has_returned { log.highest.1 } else { log.highest.0 }
+    fn note_gap(&mut self, flow: Flow, logs: &[usize], gap: Range<u64>, why: GapReason) -> bool {
+        let is_missing = |log: &History| {
+            let first = if log.gone.is_some() || log.has_returned { log.highest.1 } else { log.highest.0 };
+            let is_damaged = |offset: u64| {
+                let mut places = self.places.iter().filter(|place| self.logs[place.log].id == log.id);
+                places.any(|place| place.offset == offset && place.is_damaged)
+            };
+            match why {
+                GapReason::Damaged => gap.clone().all(is_damaged),
+                // A worker is not told why its jobs are gone.
+                _ if flow == Flow::Jobs => gap.clone().all(|offset| offset < first || is_damaged(offset)),
+                _ => gap.end <= first,
+            }
         };
-        let Some(log) = logs.iter().map(|log| &self.logs[*log]).rfind(|log| is_removed(log)) else {
+        let Some(log) = logs.iter().map(|log| &self.logs[*log]).rfind(|log| is_missing(log)) else {
             return false;
         };
         let places: Vec<usize> =
             log.places.iter().take(gap.end as usize).skip(gap.start as usize).copied().collect();
-        let is_undone = self.is_undone(log.family.machine(), log.created);
+        self.reader(flow).reported.extend(&places);
+        let arrivals = places.iter().filter_map(|place| self.readers[&flow].arrivals.get(place));
+        arrivals.filter(|it| it.is_committed()).all(|it| self.excuse_lost_commit(flow, it).is_some())
+    }
+
+    fn note_deletion(&mut self, flow: Flow, logs: &[usize]) {
+        let reader = self.readers.entry(flow).or_default();
+        let deletions = logs.iter().filter_map(|log| Some((*log, self.logs[*log].gone?.0)));
+        if !flow.has_pattern() {
+            // The receiver of one channel cannot learn which records it has missed (docs/receiving.md).
+            reader.warned_of.extend(deletions.map(|(log, _)| log));
+            reader.opened = None;
+        } else if let Some(at) = deletions.map(|(_, at)| at).min() {
+            reader.deletions_told = reader.deletions_told.max(at);
+        }
+    }
+
+    /// Returns true if the node's list may have lost a deletion that the reader has not committed. The warning accounts only for those.
+    fn note_missed_deletions(&mut self, flow: Flow) -> bool {
+        let machine = flow.source().machine();
+        let since = self.readers[&flow].deletions_committed;
+        let is_undone = self.is_undone(machine, since, now());
+        let reading = self.plan.readings[&flow];
+        let is_forgotten = |log: &History| {
+            // With a cursor, the node can tell whether a deletion matches the pattern (docs/many-channels.md).
+            let may_match = log.family == flow.source() || (reading.saves && log.family.machine() == machine);
+            let is_lost = |at| is_undone || self.deletions_since(machine, at) > LISTED_DELETIONS;
+            may_match && log.gone.is_some_and(|(at, _)| at >= since && is_lost(at))
+        };
+        let forgotten: Vec<usize> =
+            (0..self.logs.len()).filter(|log| is_forgotten(&self.logs[*log])).collect();
+        let newest = forgotten.iter().filter_map(|log| self.logs[*log].gone).map(|(at, _)| at).max();
         let reader = self.reader(flow);
-        reader.reported.extend(&places);
-        is_undone || !places.iter().any(|place| reader.arrivals.get(place) == Some(&true))
+        reader.warned_of.extend(&forgotten);
+        reader.deletions_told = reader.deletions_told.max(newest.unwrap_or_default());
+        is_undone || !forgotten.is_empty()
     }
 
     /// Returns true if the error may mean that a restore has left one of these logs with another history than the reader has seen. The node
@@ -100,6 +136,11 @@ impl Ledger {
         let is_true = is_unclear && self.places.iter().enumerate().any(is_undone);
         if is_true {
             logs.iter().for_each(|log| self.logs[*log].has_returned = true);
+            // The reader takes the log for a new one, and begins it again.
+            self.readers
+                .entry(flow)
+                .or_default()
+                .forget_commits(|place| logs.contains(&self.places[place].log));
         }
         is_true
     }
@@ -129,12 +170,12 @@ impl Ledger {
             let present = sources.iter().rfind(|log| self.logs[**log].gone.is_none());
             self.reader(Flow::Push).given_up.extend(present.or(sources.last()));
             // A restore of the device has this effect only if it takes back the creation of the log that the copy has by then.
-            let is_taken_back = |log: &usize| {
-                let created = self.logs[*log].created;
-                self.happened(created, created, |cause| *cause == Cause::Undone(DEVICE))
-            };
-            return sources.len() > 1
-                && (self.is_undone(HUB, Instant(0)) || sources.iter().any(is_taken_back));
+            let is_taken_back =
+                |log: &usize| self.is_undone(DEVICE, self.logs[*log].created, self.logs[*log].created);
+            // One of the hub has it only if it takes back the note that the copy has changed from one log to the next.
+            let is_hub_undone =
+                sources.get(1).is_some_and(|second| self.is_undone(HUB, self.logs[*second].created, now()));
+            return is_hub_undone || (sources.len() > 1 && sources.iter().any(is_taken_back));
         }
         sources.len() > 1
     }

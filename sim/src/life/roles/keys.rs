@@ -49,8 +49,9 @@ impl Run {
                     Some(lookup) => lookup,
                     None => self.lookup(name.as_str()).await?,
                 };
-                if let Err(error) = self.ask(&lookup, &key).await {
-                    self.life.ledger().failed(self.program, Some(Role::Searcher(machine)), since, &error);
+                match self.ask(&lookup, &key).await {
+                    Ok(()) => self.hear(since),
+                    Err(error) => self.fail(since, &error),
                 }
                 if handles.len() == HANDLES {
                     handles.pop_last();
@@ -142,18 +143,19 @@ impl Run {
     pub(super) async fn tell(&self) -> Outcome {
         let channel = Family::Accounts.pattern();
         let (sender, lookup) = (self.sender(channel).open().await?, self.lookup(channel).await?);
-        let number = self.life.ledger().new_sender();
+        let number = self.new_sender(sender.name(), now());
         loop {
             pause(8 * SECOND).await;
             self.life.wait_for_input().await;
             let since = now();
             match self.transfer(&sender, number, &lookup).await {
                 Err(error) if error.kind() == ErrorKind::NoIndex => {
-                    self.life.ledger().failed(self.program, Some(Role::Teller), since, &error);
+                    self.fail(since, &error);
                     return self.set(sender.name(), Settings::default().keys(Keys::Indexed)).await;
                 }
                 outcome => outcome?,
             }
+            self.hear(since);
         }
     }
 

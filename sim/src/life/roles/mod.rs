@@ -3,13 +3,17 @@
 //! | file | roles |
 //! |---|---|
 //! | `senders` | lasting and one-off senders, and the turnover of rooms |
-//! | `receivers` | the receiver of one channel, the projection, and guests |
-//! | `stages` | roles that pass records on: the stage, workers and the push |
-//! | `operator` | sets, repeats, truncates and deletes |
+//! | `receivers` | the receiver of one channel, the projection, guests and latecomers |
+//! | `stages` | roles that pass records on: the stage and the push |
+//! | `jobs` | workers and callers |
+//! | `partitions` | the sender to partitions |
+//! | `operator` | sets, repeats, truncates, seals and deletes |
 //! | `keys` | searchers, tellers and the watcher |
 
+mod jobs;
 mod keys;
 mod operator;
+mod partitions;
 mod receivers;
 mod senders;
 mod stages;
@@ -42,7 +46,10 @@ impl Run {
             Role::Receiver(flow) => self.receive(flow).await,
             Role::Projection(flow) => self.project(flow).await,
             Role::Guests(pattern) => self.visit_once(pattern).await,
+            Role::Latecomer => self.come_late().await,
             Role::Worker => self.work().await,
+            Role::Caller => self.keep_calling().await,
+            Role::Partitioner => self.send_to_partitions().await,
             Role::Push => self.push().await,
             Role::Operator(machine) => self.operate(machine).await,
             Role::Searcher(machine) => self.search(machine).await,

@@ -1,6 +1,6 @@
-//! An operator, who sets, repeats, truncates and deletes. Restores are among the [faults](crate::life::faults).
+//! An operator, who sets, repeats, truncates, seals and deletes. Restores are among the [faults](crate::life::faults).
 
-use netchan_node::ErrorKind;
+use netchan_node::{Error, ErrorKind};
 use netchan_proto::wire::Before;
 use netchan_proto::{ChannelName, Keys, LogInfo, Offset, Settings};
 
@@ -11,7 +11,7 @@ use crate::life::ledger::Cause;
 use crate::life::plan::Order;
 use crate::life::program::Run;
 use crate::life::{Life, Phase, SECOND};
-use crate::runtime::{Machine, random, sleep};
+use crate::runtime::{Machine, now, random, sleep};
 
 impl Run {
     pub(super) async fn operate(&self, machine: Machine) -> Outcome {
@@ -38,8 +38,15 @@ impl Run {
             for name in full.iter().filter(|_| chance(50)) {
                 self.set(name, Settings::default().ceiling(None)).await?;
             }
+            // So would one that is sealed. The results of a queue are sealed with it, and go with it.
+            let ended = life.ledger().ended_channels(machine);
+            for (name, _) in ended.iter().filter(|(_, is_read)| chance(if *is_read { 60 } else { 15 })) {
+                self.delete(name).await?;
+            }
             if life.phase() == Phase::Faults && !orders.is_empty() && chance(50) {
+                let since = now();
                 let channels = self.node.channels(self.target("")).await?;
+                self.hear(since);
                 if !channels.is_empty() {
                     let (order, index) = random(|rng| (rng.pick(orders), rng.index(channels.len())));
                     self.carry_out(order, &channels[index]).await?;
@@ -72,9 +79,10 @@ impl Run {
             Order::Truncate => {
                 let before = Offset(random(|rng| rng.among(channel.first.0..=channel.next.0)));
                 let request = self.node.truncate(self.target(name.as_str()), Before::Offset(before));
-                unless_latest(self.order(Cause::Truncation(name.clone(), before), request).await)
+                unless_latest(self.order(Cause::Truncation(name.clone(), before), request).await.map(drop))
             }
             Order::Delete => self.delete(name).await,
+            Order::Seal => self.seal(name).await,
             Order::DeleteGuestCursors => {
                 let target = self.target(name.as_str());
                 for cursor in self.node.cursors(&target).await? {
@@ -87,13 +95,30 @@ impl Run {
         }
     }
 
+    async fn seal(&self, name: &ChannelName) -> Outcome {
+        use Family::{Derived, Events, Jobs, Logs, Rooms};
+        if ![Events, Derived, Jobs, Rooms, Logs].contains(&Family::of(name.as_str())) {
+            return Ok(());
+        }
+        let since = now();
+        match self.order(Cause::Seal(name.clone()), self.node.seal(self.target(name.as_str()))).await {
+            Ok(end) => self.life.ledger().sealed(name, since, end),
+            Err(error)
+                if error.kind() == ErrorKind::Denied && self.life.ledger().is_unsealable(name, since) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     async fn repeat_settings(&self, name: &ChannelName) -> Outcome {
         let settings = self.node.settings(self.target(name.as_str())).await?.settings;
         self.set(name, Settings::default().expire_idle(settings.expires_idle())).await
     }
 
     pub(super) async fn set(&self, name: &ChannelName, settings: Settings) -> Outcome {
-        self.order(Cause::Change(name.clone()), self.node.change(self.target(name.as_str()), settings)).await
+        self.order(Cause::Change(name.clone()), self.node.change(self.target(name.as_str()), settings))
+            .await
+            .map(drop)
     }
 
     pub(super) async fn delete(&self, name: &ChannelName) -> Outcome {
@@ -103,13 +128,13 @@ impl Run {
     async fn order<T>(
         &self,
         cause: Cause,
-        request: impl Future<Output = Result<T, netchan_node::Error>>,
-    ) -> Outcome {
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let span = self.life.ledger().begin_order(cause);
         let mut pending = PendingOrder { life: &self.life, span, is_answered: false };
-        request.await?;
+        let answer = request.await?;
         pending.is_answered = true;
-        Ok(())
+        Ok(answer)
     }
 }
 

@@ -1,6 +1,6 @@
-//! The receiver of one channel, the projection of a pattern, and guests that never return.
+//! The receiver of one channel, the projection of a pattern, guests that never return, and latecomers that want only new records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,11 +9,12 @@ use netchan_proto::{Position, Record, Start};
 
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
+use crate::life::families::Family;
 use crate::life::ledger::View;
-use crate::life::plan::{Flow, Role};
+use crate::life::plan::Flow;
 use crate::life::program::Run;
 use crate::life::{SECOND, pause};
-use crate::runtime::{Sim, lock, now, sleep, timeout, wall_time};
+use crate::runtime::{Sim, lock, now, random, sleep, timeout, wall_time};
 
 /// A reader commits after this time without a record, if it has anything to commit.
 const LULL: Duration = Duration::from_secs(3);
@@ -87,14 +88,16 @@ impl Run {
             trailing_cursor(flow.cursor()) if reading.saves && reading.has_cursor;
             filter(ANY_RECORD) if chance(20);
         };
+        let since = now();
         let mut receiver = builder.open().await?;
-        self.life.ledger().opened(flow);
+        self.life.ledger().opened(flow, since);
         let (mut has_news, mut has_ended) = (false, false);
         while !has_ended {
             let next = until_lull(has_news, receiver.recv()).await;
             let is_lull = next.is_none();
             match next {
                 Some(Ok(Some(record))) => {
+                    self.hear(now());
                     self.life.ledger().arrived(flow, &record);
                     if flow == Flow::Prices {
                         apply(&mut map, record);
@@ -129,6 +132,9 @@ impl Run {
                 self.life.ledger().committed(flow);
             }
         }
+        if reading.follows {
+            self.life.ledger().ended(flow, since, receiver.position());
+        }
         Ok(())
     }
 
@@ -160,18 +166,19 @@ impl Run {
             report_deletions() if reading.reports_deletions;
         };
         let mut receiver = builder.open().await?;
-        self.life.ledger().opened(flow);
+        self.life.ledger().opened(flow, since);
         let (mut has_news, mut has_ended) = (false, false);
         while !has_ended {
             let next = until_lull(has_news, receiver.recv()).await;
             let is_lull = next.is_none();
             match next {
                 Some(Ok(Some(received))) => {
+                    self.hear(now());
                     let place = self.life.ledger().arrived(flow, &received.record);
                     view.entry(received.channel).or_default().extend(place);
                 }
                 Some(Err(error)) if error.kind() == ErrorKind::NoChannel && !reading.follows => {
-                    self.life.ledger().failed(self.program, Some(Role::Projection(flow)), since, &error);
+                    self.fail(since, &error);
                     has_ended = true;
                 }
                 Some(Err(error)) => self.apply_report(flow, &mut view, error).await?,
@@ -185,6 +192,9 @@ impl Run {
             if !has_news {
                 self.commit(flow, &mut receiver).await?;
             }
+        }
+        if reading.follows {
+            self.life.ledger().ended(flow, since, None);
         }
         Ok(())
     }
@@ -220,11 +230,53 @@ impl Run {
         pause(120 * SECOND).await;
         self.life.wait_for_input().await;
         self.life.wait_for_visitors().await;
-        let builder = self.receiver_of(pattern, true).cursor(format!("guest-{}", now().0));
+        let partition = (Family::of(pattern) == Family::Parts).then(|| random(|rng| rng.pick(&[0, 2])));
+        let builder = options! { self.life, self.receiver_of(pattern, true);
+            cursor(format!("guest-{}", now().0));
+            partitions(partition) if partition.is_some();
+        };
         let mut receiver = builder.open().await?;
         self.life.ledger().report.count("guests");
-        if let Some(Ok(_)) = timeout(LULL, receiver.recv()).await {
+        if let Some(Ok(received)) = timeout(LULL, receiver.recv()).await {
+            if let Some(other) = received.filter(|it| it.channel.partition() != partition) {
+                self.life
+                    .ledger()
+                    .violate(format!("a guest of the partition {partition:?} gets {}", other.channel));
+            }
             receiver.commit_received().await?;
+        }
+        Ok(())
+    }
+
+    /// Begins at the end of each room. It must get the rooms that are created afterwards from their first records.
+    pub(super) async fn come_late(&self) -> Outcome {
+        self.life.wait_for_input().await;
+        let opened = now();
+        let builder = self.node.receiver_of(self.target(Family::Rooms.pattern())).from(Start::Latest);
+        let mut receiver = builder.report_deletions().open().await?;
+        let mut knew = now();
+        let mut begun = BTreeSet::new();
+        while let Some(next) = timeout(SECOND, receiver.recv()).await {
+            let (log, offset) = match next {
+                Ok(Some(received)) => {
+                    (receiver.position(&received.channel).map(|at| at.log), received.record.offset)
+                }
+                Ok(None) => return Err(Error::new(ErrorKind::Sealed, "a pattern that follows has ended")),
+                Err(error) => match error.kind() {
+                    ErrorKind::Gap { from, .. } => (error.log(), from),
+                    // It knew the channels before this deletion, also if it was still being opened then.
+                    ErrorKind::Deleted => {
+                        let gone = error.log().and_then(|log| self.life.ledger().gone_at(log));
+                        knew = knew.min(gone.unwrap_or(knew));
+                        continue;
+                    }
+                    ErrorKind::Truncated { .. } | ErrorKind::MissedDeletions => return Ok(()),
+                    _ => return Err(error),
+                },
+            };
+            if let Some(log) = log.filter(|log| begun.insert(*log)) {
+                self.life.ledger().began_late(self.program, opened, knew, log, offset.0);
+            }
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use netchan_proto::{LogOptions, NewRecord};
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
 use crate::life::families::{Family, Giver};
-use crate::life::ledger::Ack;
+use crate::life::ledger::{Ack, Witness};
 use crate::life::plan::{Program, Role};
 use crate::life::program::Run;
 use crate::life::{Life, SECOND, pause};
@@ -21,6 +21,8 @@ use crate::runtime::{Sim, lock, now, random, sleep};
 const ROOMS: usize = 3;
 /// The records of a burst, and the words of each. Together they fill a few segments, and exceed the smaller limits.
 const BURST: (usize, usize) = (24, 300);
+/// The words of each record of a burst that is too large for an ordinary batch.
+const LARGE_BURST: usize = 1000;
 /// The words of a record that is too large for the reply to a lookup.
 const LARGE: usize = 16_000;
 
@@ -37,6 +39,8 @@ pub(super) enum Wait {
     Written,
     Durable,
     Append,
+    /// An append on the condition that the channel ends where it was seen to.
+    AppendAtEnd,
     Close,
 }
 
@@ -46,16 +50,25 @@ impl Run {
         loop {
             self.life.wait_for_input().await;
             let wait = random(|rng| {
-                rng.pick(&[Wait::Flush, Wait::Written, Wait::Written, Wait::Durable, Wait::Append])
+                rng.pick(&[
+                    Wait::Flush,
+                    Wait::Written,
+                    Wait::Written,
+                    Wait::Durable,
+                    Wait::Append,
+                    Wait::AppendAtEnd,
+                ])
             });
             let wait = if self.life.plan.seldom_syncs && chance(90) { Wait::Written } else { wait };
             let wait = if chance(2) { Wait::Close } else { wait };
+            let since = now();
             if let Err(error) = self.send(&outlet, wait, chance(2)).await {
                 if error.kind() == ErrorKind::Poisoned {
                     self.ignore_loss(&outlet).await;
                 }
                 return Err(error);
             }
+            self.hear(since);
             self.life.ledger().progressed(Role::Sender(channel, most));
             if wait == Wait::Close {
                 return Ok(());
@@ -92,11 +105,17 @@ impl Run {
             self.life.wait_for_input().await;
             let number = if plan.reuses_names { random(|rng| rng.index(2 * ROOMS)) as u64 } else { now().0 };
             self.fill_room(prefix, format!("{prefix}{number}")).await?;
+            let since = now();
             let mut rooms = self.node.channels(self.target(prefix)).await?;
+            self.hear(since);
             while rooms.len() > ROOMS {
                 let room = rooms.swap_remove(random(|rng| rng.index(rooms.len())));
                 if chance(plan.haste) || self.life.ledger().is_read(room.id) {
                     self.delete(&room.name).await?;
+                    // A reader may then get to the new log while it asks for the old one.
+                    if plan.reuses_names && chance(25) {
+                        self.fill_room(prefix, room.name.to_string()).await?;
+                    }
                 }
             }
             self.life.ledger().progressed(Role::Rooms(prefix));
@@ -148,21 +167,25 @@ impl Run {
 
     /// With `may_miss`, the caller copes with a channel that is not created for it.
     pub(super) async fn outlet(&self, channel: &str, may_miss: bool) -> Result<Outlet, Error> {
+        let since = now();
+        let creates = !may_miss || chance(95);
         let builder = options! { self.life, self.sender(channel);
-            create(false) if may_miss && chance(5);
+            create(false) if !creates;
             resend_written() if chance(25);
         };
-        Ok(Outlet { sender: builder.open().await?, number: self.life.ledger().new_sender() })
+        let sender = builder.open().await?;
+        let number = self.life.ledger().new_sender(self.number, sender.name(), since, creates);
+        Ok(Outlet { sender, number })
     }
 
-    fn new_records(&self, outlet: &Outlet, is_burst: bool) -> (Vec<usize>, Vec<NewRecord>) {
-        let count = if is_burst { BURST.0 } else { random(|rng| rng.pick(&[1, 1, 1, 4])) };
+    fn new_records(&self, outlet: &Outlet, burst: Option<usize>) -> (Vec<usize>, Vec<NewRecord>) {
+        let count = if burst.is_some() { BURST.0 } else { random(|rng| rng.pick(&[1, 1, 1, 4])) };
         let new_record = |_| {
             let (channel, plan) = (outlet.sender.name(), &self.life.plan);
             let family = Family::of(channel.as_str());
             let is_large =
                 family == Family::Prices && plan.keys.is_some_and(|it| it.has_large_records) && chance(1);
-            let words = is_large.then_some(LARGE).or(is_burst.then_some(BURST.1));
+            let words = is_large.then_some(LARGE).or(burst);
             let (id, payload) = self.life.ledger().new_record(channel, outlet.number, words);
             let (record, is_staged) = (NewRecord::new(payload), plan.is_staged(id));
             let record = match plan.keys {
@@ -177,11 +200,11 @@ impl Run {
     /// Sends a few records or a burst, and waits for them.
     pub(super) async fn send(&self, outlet: &Outlet, wait: Wait, is_burst: bool) -> Outcome {
         let (sender, since) = (&outlet.sender, now());
-        let (ids, records) = self.new_records(outlet, is_burst);
+        if matches!(wait, Wait::Append | Wait::AppendAtEnd) {
+            return self.append(outlet, wait, is_burst).await;
+        }
+        let (ids, records) = self.new_records(outlet, is_burst.then_some(BURST.1));
         let outcome = async {
-            if wait == Wait::Append {
-                return sender.append(records).await.map(drop);
-            }
             let mut last = None;
             for (id, record) in ids.iter().zip(records) {
                 last = Some(sender.send(record).await?);
@@ -206,6 +229,35 @@ impl Run {
         ids.into_iter().for_each(|id| ledger.acknowledge(id, ack));
         Ok(())
     }
+
+    async fn append(&self, outlet: &Outlet, wait: Wait, is_burst: bool) -> Outcome {
+        let name = outlet.sender.name();
+        let if_next = match wait {
+            Wait::AppendAtEnd => Some(self.node.info(self.target(name.as_str())).await?.next),
+            _ => None,
+        };
+        let family = Family::of(name.as_str());
+        // The rules for a ceiling allow only for ordinary batches.
+        let has_no_ceiling = |family| !self.life.plan.families[family].may_have_ceiling();
+        let may_be_large = family == Family::Events && [family, Family::Derived].iter().all(has_no_ceiling);
+        let words = if may_be_large { LARGE_BURST } else { BURST.1 };
+        let (ids, records) = self.new_records(outlet, is_burst.then_some(words));
+        self.life.ledger().begin_append(&ids, if_next);
+        let since = now();
+        let append =
+            if_next.into_iter().fold(outlet.sender.append(records), |append, next| append.if_next(next));
+        let outcome = append.await;
+        let mut ledger = self.life.ledger();
+        match outcome.as_ref().map_err(Error::kind) {
+            Ok(_) => {
+                ledger.succeeded(outlet.number, since, "Append");
+                ids.into_iter().for_each(|id| ledger.acknowledge(id, Ack::Durable));
+            }
+            Err(ErrorKind::Conflict { next }) => ledger.refused(ids[0], next),
+            Err(_) => return outcome.map(drop),
+        }
+        Ok(())
+    }
 }
 
 /// Relies on the shutdown alone to deliver its records.
@@ -213,7 +265,8 @@ async fn send_once(life: Arc<Life>, program: Program, role: Role, channel: Strin
     let (Some(run), since) = (Run::start(&life, program).await, now()) else { return };
     let queued = async {
         let outlet = run.outlet(&channel, false).await?;
-        let (ids, records) = run.new_records(&outlet, matches!(role, Role::Rooms(_)) && chance(30));
+        let is_burst = matches!(role, Role::Rooms(_)) && chance(30);
+        let (ids, records) = run.new_records(&outlet, is_burst.then_some(BURST.1));
         for (id, record) in ids.into_iter().zip(records) {
             outlet.sender.send(record).await?;
             lock(&run.queued).insert(id);
@@ -221,11 +274,13 @@ async fn send_once(life: Arc<Life>, program: Program, role: Role, channel: Strin
         Ok(())
     }
     .await;
-    let is_acknowledged = run.shut_down().await;
+    let is_acknowledged = run.shut_down(true).await;
     match queued {
         Ok(()) if is_acknowledged => life.ledger().progressed(role),
         Ok(()) => {}
-        Err(error) => life.ledger().failed(program, Some(role), since, &error),
+        Err(error) => {
+            life.ledger().failed(&Witness { program, role: Some(role), opened: since, heard: since }, &error)
+        }
     }
 }
 

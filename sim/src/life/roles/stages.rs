@@ -1,25 +1,23 @@
-//! The roles that pass records on: the stage, workers and the push.
+//! The roles that pass records on: the stage and the push.
 
-use std::sync::Arc;
-
-use netchan_node::api::Job;
 use netchan_node::{Error, ErrorKind, Sender};
 use netchan_proto::wire::Note;
 use netchan_proto::{Position, ProducerId};
 
-use super::senders::Wait;
-use super::{GIVE_UP, Outcome, hub};
+use super::{GIVE_UP, Outcome};
+use crate::life::SECOND;
 use crate::life::coverage::{chance, options};
 use crate::life::families::{Family, Giver};
-use crate::life::plan::{Flow, HUB, Program, Role, Sharing};
+use crate::life::ledger::Witness;
+use crate::life::plan::{Flow, HUB};
 use crate::life::program::Run;
-use crate::life::{SECOND, pause};
-use crate::runtime::{Sim, now, timeout};
+use crate::runtime::{now, timeout};
 
 impl Run {
     pub(super) async fn stage(&self) -> Outcome {
         let output = options! { self.life, self.sender("derived"); producer(ProducerId([7; 16])); };
         let output = output.open().await?;
+        self.new_sender(output.name(), now());
         let mut stored = String::from_utf8_lossy(output.producer().await?.note.bytes()).parse().ok();
         if stored.is_none() {
             self.life.ledger().starts_anew(Flow::Stage);
@@ -27,7 +25,8 @@ impl Run {
         loop {
             match self.pass_on(&output, stored.take()).await? {
                 Some(error) if error.kind() == ErrorKind::OtherLog => {
-                    self.life.ledger().told(Flow::Stage, error)?
+                    self.life.ledger().told(Flow::Stage, error)?;
+                    self.life.ledger().starts_anew(Flow::Stage);
                 }
                 Some(error) => return self.life.ledger().told(Flow::Stage, error),
                 None => return Ok(()),
@@ -42,7 +41,9 @@ impl Run {
             filter("key == 'staged'");
             trailing_cursor(Flow::Stage.cursor()) if reading.has_cursor;
         };
-        let (mut input, mut has_ended) = (input.open().await?, false);
+        let since = now();
+        let mut input = input.open().await?;
+        let mut has_ended = false;
         while !has_ended {
             let records = match timeout(5 * SECOND, input.recv_batch(10)).await {
                 Some(Ok(records)) => {
@@ -56,7 +57,9 @@ impl Run {
             if let Some(position) = input.position().filter(|position| Some(*position) != stored) {
                 let note = Note::new(position.to_string()).expect("a position fits in a note");
                 let outputs: Vec<_> = records.into_iter().map(|record| record.payload).collect();
+                let asked = now();
                 output.append(outputs).note(note).await?;
+                self.hear(asked);
                 stored = Some(position);
                 self.life.ledger().committed(Flow::Stage);
                 if reading.has_cursor {
@@ -64,53 +67,22 @@ impl Run {
                 }
             }
         }
+        if reading.follows {
+            self.life.ledger().ended(Flow::Stage, since, input.position());
+        }
         Ok(None)
     }
 
-    pub(super) async fn work(&self) -> Outcome {
-        let plan = &self.life.plan;
-        let builder = options! { self.life, self.node.worker(self.target("jobs"));
-            group(Flow::Jobs.cursor());
-            attempts(0);
-            follow(plan.readings[&Flow::Jobs].follows);
-            by_key() if plan.sharing == Sharing::ByKey;
-            in_turn() if plan.sharing == Sharing::InTurn;
-            name(format!("worker-{}", now().0)) if chance(30);
-            lease(60 * SECOND) if chance(30);
-            retry_delay(SECOND / 10, 5 * SECOND) if chance(30);
-            wait(false) if chance(10);
-            give_up_after(GIVE_UP) if chance(15);
-            connect_with(hub) if self.dials_itself();
-        };
-        let run = self.clone();
-        let outcome = builder.open().await?.run(3, move |job| run.clone().handle(job)).await;
-        outcome.or_else(|error| self.life.ledger().told(Flow::Jobs, error))
-    }
-
-    async fn handle(self, job: Arc<Job<Sim>>) -> Outcome {
-        if chance(3) {
-            return Err(Error::new(ErrorKind::Busy, "the database is away"));
-        }
-        let since = now();
-        self.life.ledger().begin_job(self.program, &job);
-        pause(SECOND).await;
-        let mut outcome = Ok(());
-        if chance(10) {
-            outcome =
-                async { self.send(&self.outlet("events", false).await?, Wait::Flush, false).await }.await;
-        }
-        let mut ledger = self.life.ledger();
-        ledger.end_job(&job, outcome.is_ok());
-        outcome.inspect_err(|error| ledger.failed(self.program, Some(Role::Worker), since, error))
-    }
-
     pub(super) async fn push(&self) -> Outcome {
-        let (life, since, plan) = (Arc::clone(&self.life), now(), &self.life.plan);
+        let since = now();
+        let run = self.clone();
+        let plan = &self.life.plan;
         let reading = plan.readings[&Flow::Push];
         let listener = move |error| {
-            let mut ledger = life.ledger();
+            let mut ledger = run.life.ledger();
             if let Err(error) = ledger.told(Flow::Push, error) {
-                ledger.failed(Program::Device, Some(Role::Push), since, &error);
+                // A push reports an error when it meets it.
+                ledger.failed(&Witness { heard: now(), ..run.witness(since) }, &error);
             }
         };
         let push = options! { self.life, self.node.push(Family::Logs.pattern(), format!("{}/hosts/device/", HUB.address()));
@@ -121,7 +93,7 @@ impl Run {
             give_up_after(GIVE_UP) if chance(15);
             on_error(listener);
         };
-        self.life.ledger().opened(Flow::Push);
+        self.life.ledger().opened(Flow::Push, since);
         match push.run().await {
             Ok(_) if reading.follows => Err(Error::new(ErrorKind::Sealed, "a push that follows has ended")),
             Ok(_) => Ok(()),

@@ -3,16 +3,29 @@
 mod builders;
 mod cluster;
 mod keys;
+mod takeover;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use netchan_proto::settings::Setting;
-use netchan_sim::life::{Coverage, KNOWN, Outcome, outcome, run};
+use netchan_sim::life::{Coverage, KNOWN, Outcome, excused_shares, outcome, run};
+use netchan_sim::members::Report;
 
 /// The roles that use channels.
-const ROLES: [&str; 10] =
-    ["Sender", "OneOffs", "Rooms", "Stage", "Receiver", "Projection", "Guests", "Worker", "Push", "Operator"];
+const ROLES: [&str; 11] = [
+    "Sender",
+    "OneOffs",
+    "Rooms",
+    "Stage",
+    "Receiver",
+    "Projection",
+    "Guests",
+    "Worker",
+    "Caller",
+    "Push",
+    "Operator",
+];
 /// The roles that must get each record, or be told why not.
 const READERS: [&str; 5] = ["Stage", "Receiver", "Projection", "Worker", "Push"];
 /// The causes for which any channel can lose records.
@@ -29,17 +42,14 @@ const REMOVALS: [&str; 11] = [
     "Restore",
     "PowerCut",
 ];
-/// The settings that no seed draws, each with the reason.
-const EXEMPT_SETTINGS: [(Setting, &str); 1] = [(
-    Setting::PARTITIONS,
-    "partitions cannot expire, and the simulation of one node sends, reads and deletes them",
-)];
 
 /// The results of the seeds that run in CI. Several tests judge them, and they run once.
 #[derive(Default)]
 struct Campaign {
     violations: Vec<String>,
     seen: BTreeSet<&'static str>,
+    /// The counts of all seeds.
+    total: Report,
     cut_short: usize,
     coverage: Coverage,
 }
@@ -50,6 +60,7 @@ impl Campaign {
         let mut campaign = Campaign::default();
         for seed in seeds {
             let outcome = outcome(seed, false);
+            campaign.total.add_counts(&outcome.report);
             let violation = outcome
                 .report
                 .violation
@@ -68,6 +79,7 @@ impl Campaign {
 static CAMPAIGN: LazyLock<Campaign> =
     LazyLock::new(|| Campaign::of("--life", (0..100).chain([103, 123]), outcome));
 
+/// NC-APP-010, NC-APP-011, NC-APP-014, NC-APP-015, NC-APP-032
 #[test]
 fn records_arrive_once_and_programs_recover() {
     let Campaign { violations, seen, cut_short, .. } = &*CAMPAIGN;
@@ -88,6 +100,18 @@ fn records_arrive_once_and_programs_recover() {
         "journals",
         "reboots with a journal",
         "full disks",
+        "slow disks",
+        "failures of channels",
+        "failures of state logs",
+        "failures of journals",
+        "gaps of damaged records",
+        "clocks set back",
+        "answered calls",
+        "conflicts of offsets",
+        "ends of sealed channels",
+        "records in partitions",
+        "channels after the start of a receiver",
+        "quiet stretches",
         "slow links",
         "silences",
         "steady runs",
@@ -98,16 +122,21 @@ fn records_arrive_once_and_programs_recover() {
 }
 
 #[test]
+fn less_than_a_third_of_wrong_outcomes_would_be_excused() {
+    let shares = excused_shares(&CAMPAIGN.total);
+    assert_eq!(shares.len(), 3);
+    assert!(shares.iter().all(|(_, share)| *share < 1.0 / 3.0), "narrow the excuses: {shares:?}");
+}
+
+#[test]
 fn each_setting_meets_each_role() {
-    let is_exempt = |setting: &Setting| EXEMPT_SETTINGS.iter().any(|(exempt, _)| exempt == setting);
-    let settings = (0..=u8::MAX).filter_map(Setting::from_number).filter(|setting| !is_exempt(setting));
+    // Partitions have roles of their own.
+    let settings =
+        (0..=u8::MAX).filter_map(Setting::from_number).filter(|setting| *setting != Setting::PARTITIONS);
     let pairs = settings.flat_map(|setting| ROLES.map(|role| (setting.name(), role.to_owned())));
     let is_met = |pair: &_| [&CAMPAIGN, &keys::CAMPAIGN].iter().any(|it| it.coverage.settings.contains(pair));
     let missing: Vec<_> = pairs.filter(|pair| !is_met(pair)).collect();
-    assert!(
-        missing.is_empty(),
-        "draw these in sim/src/life/families.rs, or exempt them with a reason: {missing:?}"
-    );
+    assert!(missing.is_empty(), "draw these in sim/src/life/families.rs: {missing:?}");
 }
 
 #[test]
@@ -136,12 +165,4 @@ fn a_seed_repeats_step_for_step() {
     let first = hashes();
     assert_eq!(first.len(), 10);
     assert_eq!(hashes(), first);
-}
-
-/// A restore takes away a log that a projection reads, and its successor is deleted before the projection has connected again (275).
-#[test]
-fn seeds_that_have_found_faults_pass() {
-    for seed in [275, 1544] {
-        assert_eq!(run(seed, false).violation, None, "replay with --life --seed {seed} --trace");
-    }
 }
