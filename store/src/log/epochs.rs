@@ -20,18 +20,6 @@ pub(super) fn number_at(created: Timestamp, now: Timestamp) -> Epoch {
     Epoch(exponent << FRACTION_BITS | u32::try_from(fraction).unwrap_or(0))
 }
 
-/// The number of the epoch that follows `last` at `now`.
-pub(super) fn number_after(last: Epoch, created: Timestamp, now: Timestamp) -> Epoch {
-    let by_age = number_at(created, now);
-    if by_age > last {
-        return by_age;
-    }
-    // The clock is behind. With a fixed step, a restored backup would begin the very epoch whose records it lacks, and its readers
-    // would take the new records for those that they have.
-    let microsecond = now.0.div_euclid(1000).rem_euclid(1000) as u32;
-    Epoch(last.0.saturating_add(1 + microsecond))
-}
-
 /// Whether a record of this time is newer than the beginning of `epoch`, in a log that was created at `created`. False for an
 /// epoch whose number is no age: earlier versions counted from 1.
 pub(super) fn is_after(time: Timestamp, created: Timestamp, epoch: Epoch) -> bool {

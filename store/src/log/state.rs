@@ -12,7 +12,7 @@ use netchan_proto::{
 
 use super::cache::CountedBytes;
 use super::claims::Claims;
-use super::epochs::{Epochs, number_after};
+use super::epochs::{Epochs, number_at};
 use super::keys::Recent;
 use super::log_clock::LogClock;
 use super::producers::Producers;
@@ -344,9 +344,8 @@ impl State {
     pub(super) fn begin_epoch(&mut self, clock: &dyn Clock) {
         if !self.has_own_epoch {
             self.has_own_epoch = true;
-            let last = self.epochs.last();
-            let first = Epoch(last.0.saturating_add(1));
-            let next = self.created_before.map_or(first, |created| number_after(last, created, clock.now()));
+            let by_age = self.created_before.map_or(Epoch(0), |created| number_at(created, clock.now()));
+            let next = Epoch(self.epochs.last().0.saturating_add(1)).max(by_age);
             self.epochs.note(next, self.queued);
         }
     }

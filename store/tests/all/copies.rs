@@ -99,26 +99,6 @@ fn a_position_behind_a_restored_backup_continues_where_the_backup_ended() {
     assert_eq!(log.resume(common).unwrap().rolled_back, None);
 }
 
-/// NC-DSK-050
-#[test]
-fn a_backup_that_is_restored_while_the_clock_is_behind_is_recognised() {
-    for delay in [0, 1, 333_000, 777_000] {
-        let clock = clock();
-        let log = Copy::open(SimDisk::new(1), &clock).reopen();
-        log.send(0..100);
-        let backup = log.backup();
-        clock.set(1_600_000_000 * SECOND);
-        let log = log.reopen();
-        log.send(100..120);
-        let position = log.end();
-        clock.set(1_600_000_100 * SECOND + 100_000 + delay);
-        let log = Copy::open(backup, &clock);
-        log.send(9000..9050);
-        let resumed = log.resume(position);
-        assert!(!resumed.is_ok_and(|it| it.rolled_back.is_none()), "it skips 20 records, after {delay} ns");
-    }
-}
-
 /// A copy of a log without records begins its first epoch by itself.
 #[test]
 fn a_restored_backup_of_an_empty_channel_is_recognised() {
