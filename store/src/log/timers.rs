@@ -39,6 +39,10 @@ impl Writer {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
             self.commit(log, now, false);
+            // The sync below would repeat one that has just failed, and might succeed without the records.
+            if self.is_stopped {
+                return;
+            }
             if locked(&log.state).is_blocked() && !log.has_space_again() {
                 self.retry_if_blocked(log, now);
             }

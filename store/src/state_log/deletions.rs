@@ -175,10 +175,10 @@ impl StateLog {
         });
         // The log goes all the same, and receivers that are away have only this entry to learn of it.
         if added.is_err() && self.get(&key_of(number)).is_none() {
-            self.set_after_failure(|values| {
+            self.change_after_failure(|values| {
                 let value;
                 (number, value) = entry(values);
-                (key_of(number), value)
+                (key_of(number), Some(value))
             });
         }
         if self.get(&key_of(number)).is_some() {
@@ -189,7 +189,7 @@ impl StateLog {
 
     /// Takes back a deletion that has failed.
     pub(crate) fn remove_deletion(&self, number: u64) -> Result<(), StoreError> {
-        self.remove(&key_of(number))
+        self.remove(&key_of(number)).inspect_err(|_| self.change_after_failure(|_| (key_of(number), None)))
     }
 
     /// The numbers of the deletions whose logs still exist, because a crash has come between the two steps.

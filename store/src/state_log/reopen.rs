@@ -5,18 +5,18 @@
 
 use netchan_proto::Offset;
 
-use super::{StateLog, Table, Values, append, sync};
+use super::{Change, StateLog, Table, Values, append, sync};
 use crate::StoreError;
 use crate::log::{CloseNote, Log, Past};
 use crate::sync::locked;
 
 impl StateLog {
-    /// If the log has failed, sets a key in the table alone. It becomes durable with the next change that succeeds.
-    pub(super) fn set_after_failure(&self, decide: impl FnOnce(&Values<'_>) -> (Vec<u8>, Vec<u8>)) {
+    /// If the log has failed, makes a change in the table alone. It becomes durable with the next one that succeeds.
+    pub(super) fn change_after_failure(&self, decide: impl FnOnce(&Values<'_>) -> Change) {
         let mut table = locked(&self.table);
         if self.log().poisoned().is_some() {
             let (key, value) = decide(&Values(&table));
-            table.set(&key, Some(&value));
+            table.set(&key, value.as_deref());
         }
     }
 
@@ -27,7 +27,8 @@ impl StateLog {
             // The directory may be another program's by now, or the bucket another node's.
             let has_lost_bucket =
                 self.env.tracker.as_ref().is_some_and(|tracker| tracker.lock().failure().is_some());
-            if table.is_closed || has_lost_bucket {
+            // A compaction that is under way may still remove segments, which the new log would then look for.
+            if table.is_closed || has_lost_bucket || table.is_compacting {
                 return Ok(log);
             }
             tracing::info!("opening the state log again, which had failed");
@@ -54,11 +55,12 @@ fn catch_up(log: &Log, table: &Table) -> Result<(), StoreError> {
     sync(log)?;
     let mut stored = Table::default();
     stored.replay(log, None)?;
-    for key in stored.values.keys().filter(|key| !table.values.contains_key(*key)) {
-        append(log, key, None)?;
-    }
+    // A crash may keep only the first of these. A removal often relies on a value that notes it, such as that of a dropped deletion.
     for (key, value) in table.values.iter().filter(|(key, value)| stored.values.get(*key) != Some(value)) {
         append(log, key, Some(value))?;
+    }
+    for key in stored.values.keys().filter(|key| !table.values.contains_key(*key)) {
+        append(log, key, None)?;
     }
     sync(log).map(drop)
 }

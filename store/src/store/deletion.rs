@@ -49,8 +49,8 @@ impl Store {
         };
         let exists = |deletion: &Deletion| self.log_id(&deletion.name) == deletion.log;
         let mut page = self.0.state.read(|values| values.deletions(asked, last, visible));
-        // A store that cannot be written has not taken back a deletion that has failed, or that a crash has interrupted.
-        page.deletions.retain(|deletion| !exists(deletion));
+        // A store that cannot be written has not taken back what a crash has interrupted.
+        page.deletions.retain(|deletion| !(self.0.env.is_read_only && exists(deletion)));
         page
     }
 
