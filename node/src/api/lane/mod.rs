@@ -216,6 +216,10 @@ impl Lane {
         let sender = self.sender.clone();
         let copying = async {
             loop {
+                // This does not wait for a record, which such a log may never get.
+                if is_in_other_log(receiver, self.log) {
+                    return self.stop_at_other_log(receiver).await;
+                }
                 let records = match first.take() {
                     Some(first) => first,
                     None => self.next(receiver, &mut on_arrival).await?,
@@ -223,17 +227,17 @@ impl Lane {
                 let records = match records {
                     Ok(Some(records)) => records,
                     Ok(None) => return Ok(Stop::End),
+                    Err(error) if error.kind().is_loss() && is_in_other_log(receiver, self.log) => {
+                        return self.stop_at_other_log(receiver).await;
+                    }
                     Err(error) if error.kind().is_loss() => {
                         self.has_loss = true;
                         return Ok(Stop::Loss(error));
                     }
                     Err(error) => return Ok(Stop::Failed(error)),
                 };
-                // A new copy opens its source by name, and that may be another log by now, with a producer of its own.
                 let Some(after) = receiver.position().filter(|after| after.log == self.log) else {
-                    self.end_span().await?;
-                    let error = Error::new(ErrorKind::OtherLog, "it was deleted and created again");
-                    return Ok(Stop::Failed(error.of(receiver.name())));
+                    return self.stop_at_other_log(receiver).await;
                 };
                 // A batch has one epoch, so one look at the position serves all its records.
                 for record in &records {
@@ -249,10 +253,21 @@ impl Lane {
         watch(&sender, copying).await
     }
 
+    /// A new copy opens its source by name, and that may be another log by now, with a producer of its own.
+    async fn stop_at_other_log<Rt: Runtime>(&mut self, receiver: &mut Receiver<Rt>) -> Result<Stop, Error> {
+        self.end_span().await?;
+        let error = Error::new(ErrorKind::OtherLog, "it was deleted and created again");
+        Ok(Stop::Failed(error.of(receiver.name())))
+    }
+
     /// Returns the error that [`watch`] would return now, for a caller with too many lanes to wait for each.
     pub fn failure(&self) -> Option<Error> {
         self.sender.publisher()?.queue().failure()
     }
+}
+
+fn is_in_other_log<Rt: Runtime>(receiver: &Receiver<Rt>, log: LogId) -> bool {
+    receiver.position().is_some_and(|at| at.log != log && at.log != LogId::NONE)
 }
 
 /// Waits for the next batch of a source.
