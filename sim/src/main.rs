@@ -1,5 +1,6 @@
 //! `netchan-sim --seeds N [--from N]` runs seeds; `netchan-sim --seed N [--trace]` replays one.
 
+use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
@@ -8,9 +9,12 @@ use netchan_sim::members::Report;
 use netchan_sim::{bucket, life, members};
 
 const USAGE: &str = "\
-netchan-sim [SIMULATION] --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
-netchan-sim [SIMULATION] --seed N [--trace]                    run one seed; --trace prints what happens
-netchan-sim --scale N                                          print figures of a cluster of N members
+netchan-sim [SIMULATION] --seeds N [--from N] [--keep-going]
+    Runs N seeds, from 0 or from --from on. It stops at the first violation, unless --keep-going is given.
+netchan-sim [SIMULATION] --seed N [--trace]
+    Runs one seed. --trace prints what happens, and for whole nodes a hash of all steps.
+netchan-sim --scale N
+    Prints figures of a cluster of N members, at least 3.
 
 Simulations of whole nodes:
   --life          a small system of programs (the default)
@@ -31,20 +35,43 @@ const MAX_SEED_TIME: Duration = Duration::from_secs(100);
 /// Runs a seed, with or without a trace.
 type Simulation = fn(u64, bool) -> Report;
 
+const SIMULATIONS: [(&str, Simulation); 8] = [
+    ("--life", life::run),
+    ("--keys", life::keys::run),
+    ("--cluster", life::cluster::run),
+    ("--takeover", life::takeover::run),
+    ("--members", members::run),
+    ("--collector", members::run_collector),
+    ("--bucket", bucket::run),
+    ("--bucket-keys", bucket::run_with_keys),
+];
+
+enum Command {
+    Help,
+    Scale(usize),
+    Run(Campaign),
+}
+
+struct Campaign {
+    simulation: Simulation,
+    seeds: RangeInclusive<u64>,
+    trace: bool,
+    keep_going: bool,
+}
+
 /// The command line options.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Options {
     seeds: Option<u64>,
-    from: u64,
+    from: Option<u64>,
     seed: Option<u64>,
     trace: bool,
-    wants_help: bool,
     keep_going: bool,
     simulation: Option<Simulation>,
     scale: Option<u64>,
 }
 
-fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String> {
+fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Command, String> {
     let mut options = Options::default();
     while let Some(argument) = arguments.next() {
         let mut number = || {
@@ -53,46 +80,50 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
         };
         match argument.as_str() {
             "--seeds" => options.seeds = Some(number()?),
-            "--from" => options.from = number()?,
+            "--from" => options.from = Some(number()?),
             "--seed" => options.seed = Some(number()?),
-            "--help" => options.wants_help = true,
+            "--scale" => options.scale = Some(number()?),
             "--trace" => options.trace = true,
             "--keep-going" => options.keep_going = true,
-            "--life" => options.simulation = Some(life::run),
-            "--keys" => options.simulation = Some(life::keys::run),
-            "--cluster" => options.simulation = Some(life::cluster::run),
-            "--takeover" => options.simulation = Some(life::takeover::run),
-            "--members" => options.simulation = Some(members::run),
-            "--collector" => options.simulation = Some(members::run_collector),
-            "--bucket" => options.simulation = Some(bucket::run),
-            "--bucket-keys" => options.simulation = Some(bucket::run_with_keys),
-            "--scale" => options.scale = Some(number()?),
-            other => return Err(format!("{other} is not an option")),
+            "--help" | "-h" => return Ok(Command::Help),
+            other => {
+                let found = SIMULATIONS.into_iter().find(|(flag, _)| *flag == other);
+                let (_, simulation) = found.ok_or_else(|| format!("{other} is not an option"))?;
+                if options.simulation.replace(simulation).is_some() {
+                    return Err("choose only one simulation".to_owned());
+                }
+            }
         }
     }
-    Ok(options)
+    command_of(&options)
+}
+
+fn command_of(options: &Options) -> Result<Command, String> {
+    let seeds = match (options.scale, options.seed, options.seeds, options.from) {
+        (Some(count @ 3..), None, None, None) => return Ok(Command::Scale(count as usize)),
+        (Some(_), ..) => return Err("--scale wants at least 3 members, and no seeds".to_owned()),
+        (None, Some(seed), None, None) => seed..=seed,
+        (None, None, Some(count @ 1..), from) => {
+            let first = from.unwrap_or(0);
+            first..=first.checked_add(count - 1).ok_or("there are not so many seeds")?
+        }
+        _ => return Err("give either --seed, or --seeds with at least 1".to_owned()),
+    };
+    let simulation = options.simulation.unwrap_or(life::run);
+    Ok(Command::Run(Campaign { simulation, seeds, trace: options.trace, keep_going: options.keep_going }))
 }
 
 fn main() -> ExitCode {
     match parse(std::env::args().skip(1)) {
-        Ok(Options { wants_help: true, .. }) => {
-            println!("{USAGE}");
-            ExitCode::SUCCESS
-        }
-        Ok(Options { scale: Some(count), .. }) if count >= 3 => {
-            print!("{}", members::measure(usize::try_from(count).unwrap_or(3)));
-            ExitCode::SUCCESS
-        }
-        Ok(options) if options.seeds.is_some() != options.seed.is_some() => run_seeds(&options),
-        Ok(_) => {
-            eprintln!("{USAGE}");
-            ExitCode::from(2)
-        }
+        Ok(Command::Help) => println!("{USAGE}"),
+        Ok(Command::Scale(count)) => print!("{}", members::measure(count)),
+        Ok(Command::Run(campaign)) => return run_seeds(campaign),
         Err(error) => {
-            eprintln!("{error}\n{USAGE}");
-            ExitCode::from(2)
+            eprintln!("{error}\n\n{USAGE}");
+            return ExitCode::from(2);
         }
     }
+    ExitCode::SUCCESS
 }
 
 /// Ends the program if the seed that was sent last takes too long. The simulation cannot interrupt a step.
@@ -114,24 +145,22 @@ fn start_watchdog() -> Sender<u64> {
     sender
 }
 
-fn run_seeds(options: &Options) -> ExitCode {
-    let run = options.simulation.unwrap_or(life::run);
-    let from = options.seed.unwrap_or(options.from);
+fn run_seeds(Campaign { simulation, seeds, trace, keep_going }: Campaign) -> ExitCode {
     let watchdog = start_watchdog();
     let began = Instant::now();
     let mut all = Report::default();
     let mut ran = 0;
     let mut failed = 0;
-    for seed in from..from.saturating_add(options.seeds.unwrap_or(1)) {
+    for seed in seeds {
         let _ = watchdog.send(seed);
-        let report = run(seed, options.trace);
+        let report = simulation(seed, trace);
         ran += 1;
         report.trace.iter().for_each(|line| println!("{line}"));
         all.add_counts(&report);
         if let Some(violation) = report.violation {
             println!("VIOLATION in seed {seed}: {violation}");
             failed += 1;
-            if !options.keep_going {
+            if !keep_going {
                 break;
             }
         }

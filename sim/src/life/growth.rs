@@ -32,13 +32,14 @@ impl Life {
     pub(super) async fn check_growth(self: &Arc<Self>) {
         self.measure_after(0).await;
         let short = self.measure_after(RUNS[0]).await;
-        for (what, long) in self.measure_after(RUNS[1]).await {
-            let before = short.get(&what).map_or(0, |size| size.value);
-            let text = format!("{what} grow from {before} to {}", long.value);
-            note(&text);
-            if long.value > before + long.slack {
-                self.ledger().violate(text);
-            }
+        let mut grown = compare(&short, self.measure_after(RUNS[1]).await);
+        if !grown.is_empty() {
+            // A run may end just after a burst of new rooms. What grows with time does so in every long run.
+            let again = compare(&short, self.measure_after(RUNS[1]).await);
+            grown.retain(|what, _| again.contains_key(what));
+        }
+        for text in grown.into_values() {
+            self.ledger().violate(text);
         }
         self.ledger().report.count("steady runs");
     }
@@ -78,6 +79,20 @@ impl Life {
         Program::ALL.into_iter().filter(|program| *program != holder).for_each(|program| self.start(program));
         sizes
     }
+}
+
+/// Returns what has grown by more than its slack, each with a sentence that says so.
+fn compare(short: &BTreeMap<String, Size>, long: BTreeMap<String, Size>) -> BTreeMap<String, String> {
+    let mut grown = BTreeMap::new();
+    for (what, long) in long {
+        let before = short.get(&what).map_or(0, |size| size.value);
+        let text = format!("{what} grow from {before} to {}", long.value);
+        note(&text);
+        if long.value > before + long.slack {
+            grown.insert(what, text);
+        }
+    }
+    grown
 }
 
 fn count_files(disk: &SimDisk, path: &str) -> u64 {

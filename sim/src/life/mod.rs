@@ -127,7 +127,7 @@ pub fn outcome(seed: u64, prints: bool) -> Outcome {
 
 fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
     let (coverage, running, saved, watched, index_files, no_visits_until, is_silent) = Default::default();
-    let hub_dir = tempfile::tempdir().expect("there is a directory for temporary files");
+    let hub_dir = tempfile::tempdir().expect("cannot create a temporary directory");
     let plan = Arc::new(plan);
     let (ledger, phase) = (Mutex::new(Ledger::new(Arc::clone(&plan))), Mutex::new(Phase::Faults));
     let life = Arc::new(Life {
@@ -181,6 +181,9 @@ impl Life {
 
     async fn live(self: Arc<Self>) {
         note(&format!("{:?}", self.plan));
+        Program::ALL
+            .into_iter()
+            .for_each(|program| note(&format!("{program:?} runs on {:?}", program.machine())));
         let life = Arc::clone(&self);
         observe(move |machine, store, changes| life.ledger().changed(machine, store, changes));
         self.plan.far.into_iter().for_each(|(machine, time)| machine.set_round_trip(time));
@@ -220,7 +223,7 @@ impl Life {
         sleep(15 * SECOND).await;
         self.freeze(LONG_SILENCE + DAY);
         self.expect(|ledger| ledger.unexpired(true)).await;
-        self.ledger().report.count("abandoned runs");
+        self.ledger().report.count("runs in which unused channels expire");
     }
 
     /// Waits until there is no `complaint`. It is a violation if there still is one after [`PATIENCE`].

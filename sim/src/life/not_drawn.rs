@@ -16,12 +16,12 @@ pub struct NotDrawn {
 pub const NOT_DRAWN: &[NotDrawn] = &[
     NotDrawn {
         what: "races between threads",
-        why: "Blocking work is one step here. Loom tries their orders.",
+        why: "Blocking work is one step here. Loom tries the orders of appends, wake-ups and closing, and real threads meet the rest by chance.",
         options: &[],
     },
     NotDrawn {
         what: "HTTP, connectors, Python and the program",
-        why: "They need a real runtime. The crossing test combines them.",
+        why: "They need a real runtime. The crossing test combines the program with HTTP, and the others have tests of their own.",
         options: &[],
     },
     NotDrawn {
@@ -98,7 +98,7 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     },
     NotDrawn {
         what: "a clock that is set back together with a restore",
-        why: "A restore needs a clock that is not behind (docs/backup.md).",
+        why: "It can hide a roll-back or a deletion from receivers, so docs/backup.md asks for a right clock.",
         options: &[],
     },
     NotDrawn {
@@ -113,7 +113,7 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     },
     NotDrawn {
         what: "a bucket together with a cluster, a shared directory, retention or a full disk",
-        why: "`--takeover` has an oracle of its own, for which no record ever goes. The tests with MinIO have the first two.",
+        why: "`--takeover` has an oracle of its own, for which no record ever goes. The program's slow tests have the first two.",
         options: &[],
     },
 ];

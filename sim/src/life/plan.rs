@@ -401,6 +401,8 @@ impl Plan {
             (reading.follows, reading.has_cursor) = (*flow != Flow::Hosts, true);
         }
         self.orders.retain(|order| *order != Order::Set);
+        // Partitions never expire, so they would keep the cursors of all guests.
+        self.roles.retain(|(role, _)| *role != Role::Guests(Family::Parts.pattern()));
         (self.reuses_names, self.haste) = (false, 20);
         // A program that only borrows the directory lets no channel expire that it has found there (docs/many-channels.md).
         self.has_standby = true;

@@ -11,7 +11,7 @@ use netchan_store::StoreOptions;
 
 use super::coverage::{chance, options};
 use super::families::Giver;
-use super::ledger::{Ack, Shutdown, Witness};
+use super::ledger::{Ack, Cause, Shutdown, Witness};
 use super::plan::{HUB, Program, Role};
 use super::{Life, Phase, SECOND};
 use crate::runtime::{DATA_DIR, Sim, lock, note, now, random, sleep, spawn, terminated, timeout};
@@ -28,6 +28,7 @@ pub(super) struct Run {
     /// The number by which the ledger knows this run.
     pub(super) number: usize,
     pub(super) node: Node<Sim>,
+    started: Instant,
     /// The role that this copy plays, and the last time at which that had contact with its node.
     role: Option<Role>,
     heard: Arc<Mutex<Instant>>,
@@ -44,6 +45,17 @@ impl Life {
         self.spoil_index_files(program.machine());
         let process = program.machine().start(Arc::clone(self).main(program));
         lock(&self.running).insert(program, process);
+        if program == Program::Server && self.plan.has_standby {
+            let span = self.ledger().begin_span(Cause::Returning);
+            let life = Arc::clone(self);
+            let waiting = spawn(async move {
+                while process.is_alive() && HUB.holder() != Some(process) {
+                    sleep(SECOND / 4).await;
+                }
+                life.ledger().end_span(span);
+            });
+            drop(waiting.detached());
+        }
     }
 
     async fn main(self: Arc<Self>, program: Program) {
@@ -108,7 +120,16 @@ impl Run {
         let node = started.inspect_err(|error| life.ledger().failed(&who, error)).ok()?;
         let number = life.ledger().new_run();
         let life = Arc::clone(life);
-        Some(Run { life, program, number, node, role: None, heard: Arc::default(), queued: Arc::default() })
+        Some(Run {
+            life,
+            program,
+            number,
+            node,
+            started: since,
+            role: None,
+            heard: Arc::default(),
+            queued: Arc::default(),
+        })
     }
 
     pub(super) fn playing(&self, role: Role) -> Run {
@@ -158,7 +179,8 @@ impl Run {
                 Shutdown { program: self.program, run: self.number, is_one_off, began: since },
                 report,
             ),
-            Err(error) => ledger.failed(&self.witness(since), error),
+            // It reports the records that a channel has lost at any time of this run.
+            Err(error) => ledger.failed(&Witness { heard: since, ..self.witness(self.started) }, error),
         }
         let is_complete = report.is_ok_and(|report| report.records == 0);
         if is_complete {

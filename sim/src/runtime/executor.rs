@@ -202,7 +202,8 @@ pub(super) fn spawn_in(process: Process, future: BoxFuture<()>) -> Task {
 }
 
 impl Task {
-    pub(super) fn detached(mut self) -> Task {
+    /// Lets the task run on when this handle is dropped.
+    pub fn detached(mut self) -> Task {
         self.is_detached = true;
         self
     }

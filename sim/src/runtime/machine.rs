@@ -200,7 +200,8 @@ impl Process {
         self.running(|running| running.disk.is_dead()) == Some(true)
     }
 
-    pub(super) fn is_alive(self) -> bool {
+    /// Returns true until the process ends.
+    pub fn is_alive(self) -> bool {
         self.running(|running| running.disk.is_dead()) == Some(false)
     }
 

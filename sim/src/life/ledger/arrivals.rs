@@ -59,6 +59,9 @@ pub(super) struct Reader {
     /// The time up to which its open receiver has been told of deletions, and the time up to which that is committed.
     pub(super) deletions_told: Instant,
     pub(super) deletions_committed: Instant,
+    /// The same for the roll-backs of each log.
+    pub(super) roll_backs_told: BTreeMap<usize, Instant>,
+    pub(super) roll_backs_committed: BTreeMap<usize, Instant>,
     /// The logs whose copy it has given up with an error.
     pub(super) given_up: BTreeSet<usize>,
 }
@@ -85,6 +88,7 @@ impl Ledger {
         reader.opened = Some(now());
         reader.visited = since;
         reader.deletions_told = reader.deletions_committed;
+        reader.roll_backs_told.clear();
     }
 
     /// The reader has no position.
@@ -98,6 +102,7 @@ impl Ledger {
         for (_, reader) in self.readers.iter_mut().filter(|(flow, _)| flow.source().machine() == machine) {
             reader.began.take_if(|began| *began >= time);
             reader.heard = Instant(0);
+            reader.roll_backs_committed.clear();
         }
     }
 
@@ -148,6 +153,7 @@ impl Ledger {
         reader.began.get_or_insert(now());
         reader.committed = now();
         reader.deletions_committed = reader.deletions_told;
+        reader.roll_backs_committed.append(&mut reader.roll_backs_told);
         for place in std::mem::take(&mut reader.uncommitted) {
             // A commit leaves out deleted channels.
             let committed = self.logs[self.places[place].log].gone.is_none().then(now);

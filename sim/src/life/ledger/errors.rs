@@ -9,7 +9,7 @@ use super::excuses::{Excuse, File, Probe, Route, before_recovery, first_excuse};
 use super::logs::History;
 use super::{Cause, Ledger};
 use crate::life::families::Family;
-use crate::life::plan::{Fault, Flow, HUB, Order, Program, Role};
+use crate::life::plan::{Fault, Flow, HUB, Program, Role};
 use crate::life::program::SHUTDOWN_TIME;
 use crate::runtime::{Machine, note, now};
 
@@ -55,9 +55,6 @@ impl Ledger {
             self.reader(flow).opened = None;
         }
         self.judge(self.excuse_error(who, error), || text);
-        if error.kind() == ErrorKind::JobLost {
-            self.add_span(Cause::JobsLeft(program), Duration::ZERO);
-        }
     }
 
     /// Requests are not repeated, some handles give up, and a push reports each refusal that it retries.
@@ -77,6 +74,10 @@ impl Ledger {
         first_excuse([
             ("excuse: Unreachable after an interruption", self.was_interrupted(who.route(), who.heard)),
             ("excuse: a push to a full hub", is_push && is_hub_full()),
+            (
+                "excuse: a push to a hub whose disk is slow",
+                is_push && self.was_affected_by(who.heard, Cause::Fault(Fault::SlowDisk, HUB)),
+            ),
             ("excuse: a push to a hub whose disk fails", is_push && self.affected(who.heard, is_failure)),
         ])
     }
@@ -140,7 +141,7 @@ impl Ledger {
             // A sender without a name is remembered only for a while once a fault has cut it off (docs/limits.md).
             ErrorKind::Forgotten if !matches!(role, Some(Role::Stage | Role::Push)) => {
                 let was_cut_off = self.affected(heard, |cause| who.route().is_broken_by(cause));
-                first_excuse([("excuse: a sender is forgotten while it is cut off", was_cut_off)])
+                first_excuse([("excuse: a sender is forgotten while it is cut off", was_cut_off), failed])
             }
             ErrorKind::DiskFull => first_excuse([full_volume, full_channel]),
             // On so small a disk, queued records can take the reserve that is given up for cursors.
@@ -197,11 +198,13 @@ impl Ledger {
                 let is_missing = logs().all(|log| log.created >= opened || log.gone.is_some());
                 first_excuse([("excuse: a channel does not exist yet", is_missing), deleted, restored])
             }
-            ErrorKind::NoCursor
-                if matches!(role, Some(Role::Guests(_)))
-                    && self.plan.orders.contains(&Order::DeleteGuestCursors) =>
-            {
-                Some("excuse: a guest's cursor is deleted")
+            ErrorKind::NoCursor if matches!(role, Some(Role::Guests(_))) => {
+                let is_removal = |cause: &Cause| matches!(cause, Cause::GuestsRemoved(name) if logs().any(|log| log.name == *name));
+                first_excuse([
+                    ("excuse: a guest's cursor is deleted", self.happened(opened, now(), is_removal)),
+                    deleted,
+                    restored,
+                ])
             }
             ErrorKind::Deleted | ErrorKind::OtherLog | ErrorKind::NoCursor => {
                 first_excuse([deleted, restored])

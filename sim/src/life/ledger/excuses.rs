@@ -2,13 +2,15 @@
 //!
 //! An excuse names a machine or a program, a log where it concerns one, and a time. It has a name, under which a run counts how often it was
 //! needed. A run also asks at ordinary moments whether a wrong outcome would have been excused, since a broad excuse hides bugs.
+//!
+//! The excuses themselves stand beside their checks, most of them in `errors`, `jobs` and `shutdowns`.
 
 use std::time::Duration;
 
 use netchan_proto::{ChannelName, Instant, Offset};
 
 use super::Ledger;
-use crate::life::plan::{Fault, Program};
+use crate::life::plan::{Fault, HUB, Program};
 use crate::members::Report;
 use crate::runtime::{Machine, note, now};
 
@@ -34,23 +36,29 @@ pub(in crate::life) enum Cause {
     NodeCrashed(Machine),
     /// Such a program is stopping, or is not running.
     Away(Program),
+    /// The hub's server waits for its directory, which the program that has borrowed it may close at any moment.
+    Returning,
     /// The machine's connections to others are broken, or silent.
     Offline(Machine),
     /// All machines are suspended.
     Frozen,
     /// A write or a sync of this file has failed.
     Failed(Machine, File),
-    /// A shutdown of the program has reported jobs that may run again.
+    /// A shutdown of the program has reported jobs that may run again, or its worker has ended with an error.
     JobsLeft(Program),
     Deletion(ChannelName),
     Truncation(ChannelName, Offset),
     Change(ChannelName),
     Seal(ChannelName),
+    GuestsRemoved(ChannelName),
 }
 
 impl Cause {
     pub(super) fn is_absence_on(&self, machine: Machine) -> bool {
-        matches!(self, Cause::Away(program) if program.machine() == machine)
+        match self {
+            Cause::Away(program) => program.machine() == machine,
+            _ => *self == Cause::Returning && machine == HUB,
+        }
     }
 }
 
@@ -114,7 +122,7 @@ pub(super) fn first_excuse<const N: usize>(excuses: [(&'static str, bool); N]) -
 #[derive(Clone, Copy)]
 pub(super) enum Probe {
     RepeatedJob,
-    LeftRecords,
+    Shutdown,
     Unreachable,
 }
 
@@ -122,9 +130,13 @@ impl Probe {
     /// The names of the counts of all moments that were asked about, and of those with an excuse.
     fn counts(self) -> [&'static str; 2] {
         match self {
-            Probe::RepeatedJob => ["runs of jobs", "runs of jobs whose repeat has an excuse"],
-            Probe::LeftRecords => ["shutdowns", "shutdowns that may leave records"],
-            Probe::Unreachable => ["answers", "answers that may be Unreachable"],
+            Probe::RepeatedJob => {
+                ["probes: runs of jobs", "probes: runs of jobs, with an excuse for a repeat"]
+            }
+            Probe::Shutdown => {
+                ["probes: shutdowns", "probes: shutdowns, with an excuse for leaving something"]
+            }
+            Probe::Unreachable => ["probes: answers", "probes: answers, with an excuse for Unreachable"],
         }
     }
 }
@@ -134,7 +146,7 @@ pub fn excused_shares(report: &Report) -> Vec<(&'static str, f64)> {
     let count = |what| report.counts.get(what).copied().unwrap_or(0) as f64;
     let probes = [
         ("repeated jobs", Probe::RepeatedJob),
-        ("shutdowns that leave records", Probe::LeftRecords),
+        ("shutdowns that leave something", Probe::Shutdown),
         ("Unreachable", Probe::Unreachable),
     ];
     let share = |(outcome, probe): (&'static str, Probe)| {
@@ -199,7 +211,14 @@ impl Ledger {
     /// Returns true if no fault excuses anything from now on. Orders go on, but each concerns one log.
     pub(in crate::life) fn is_quiet(&self) -> bool {
         let is_order = |cause: &Cause| {
-            matches!(cause, Cause::Deletion(_) | Cause::Truncation(..) | Cause::Change(_) | Cause::Seal(_))
+            matches!(
+                cause,
+                Cause::Deletion(_)
+                    | Cause::Truncation(..)
+                    | Cause::Change(_)
+                    | Cause::Seal(_)
+                    | Cause::GuestsRemoved(_)
+            )
         };
         !self.affected(now(), |cause| !is_order(cause))
     }

@@ -115,7 +115,10 @@ impl Ledger {
                 self.has_missed_stop(run, answered),
             ),
             ("excuse: a job is repeated after a restore", meanwhile(Cause::Undone(HUB))),
-            ("excuse: a job is repeated as a shutdown has reported", meanwhile(Cause::JobsLeft(run.program))),
+            (
+                "excuse: a job is repeated after its worker has reported that",
+                meanwhile(Cause::JobsLeft(run.program)),
+            ),
             ("excuse: a job is repeated after a failed disk", self.happened(fetched, answered, is_failure)),
             ("excuse: a job is repeated since its result is refused", has_no_room_for_result),
             ("excuse: a job is repeated in a deleted queue", is_gone),
@@ -125,7 +128,11 @@ impl Ledger {
     /// A node that stops waits only for the remote workers that are connected, and not for one that is still recovering from an earlier
     /// absence (docs/workers.md).
     fn has_missed_stop(&self, run: &JobRun, answered: Instant) -> bool {
-        let absences: Vec<&Span> = self.spans.iter().filter(|span| span.cause.is_absence_on(HUB)).collect();
+        let absences: Vec<&Span> = self
+            .spans
+            .iter()
+            .filter(|span| matches!(span.cause, Cause::Away(it) if it.machine() == HUB))
+            .collect();
         let is_missed = |pair: &[&Span]| {
             let (earlier, stop) = (pair[0], pair[1]);
             stop.from <= answered

@@ -37,16 +37,21 @@ struct Delivery<'a> {
 impl Ledger {
     pub(in crate::life) fn stopped(&mut self, shutdown: Shutdown, report: &ShutdownReport) {
         let program = shutdown.program;
-        let mut senders = self.senders.iter().filter(|sender| sender.run == shutdown.run);
-        let excuse = senders.find_map(|sender| self.excuse_records(shutdown, sender));
-        self.probe(Probe::LeftRecords, excuse);
+        let senders = || self.senders.iter().filter(|sender| sender.run == shutdown.run);
+        let has_worker = !shutdown.is_one_off && self.plan.roles.contains(&(Role::Worker, program));
+        let has_senders = senders().next().is_some();
+        let excuse = senders().find_map(|sender| self.excuse_records(shutdown, sender));
+        let excuse_of_jobs = self.excuse_jobs(shutdown).filter(|_| has_worker);
+        if has_senders || has_worker {
+            self.probe(Probe::Shutdown, excuse.or(excuse_of_jobs));
+        }
         let Err(error) = report.into_result() else { return };
         note(&format!("{program:?}: {error}"));
         if report.records > 0 {
             self.judge(excuse, || format!("{program:?}, without a fault: {error}"));
         }
         if report.jobs > 0 {
-            self.judge(self.excuse_jobs(shutdown), || format!("{program:?} leaves jobs without a fault"));
+            self.judge(excuse_of_jobs, || format!("{program:?} leaves jobs without a fault"));
             self.add_span(Cause::JobsLeft(program), Duration::ZERO);
         }
     }
@@ -112,9 +117,6 @@ impl Ledger {
 
     /// A job waits for its record in `events`, and its answer for the queue. A worker that stops does not connect again.
     fn excuse_jobs(&self, shutdown: Shutdown) -> Excuse {
-        if !self.plan.roles.contains(&(Role::Worker, shutdown.program)) {
-            return None;
-        }
         let since = before_recovery(shutdown.began);
         let excuse = |family: Family| {
             self.excuse_delivery(

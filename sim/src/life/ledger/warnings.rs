@@ -27,12 +27,14 @@ impl Ledger {
                 (what, self.note_gap(flow, &logs, from.0..to.0, why))
             }
             ErrorKind::Truncated { end, .. } => {
-                let is_true = any(|log| log.rolled_back.is_some());
+                let is_true = self.note_roll_back(flow, &logs, end.0);
                 self.discard(flow, &logs, end.0);
                 ("rollbacks", is_true)
             }
             _ if flow == Flow::Push && error.why() == Some(ErrorCause::RecordsLost) => {
-                ("losses of the hub", has_lost)
+                // A restore may also take back a note that has no records, such as that of a gap.
+                let is_undone = |log: &usize| self.is_undone(HUB, self.logs[*log].created, now());
+                ("losses of the hub", has_lost || logs.iter().any(is_undone))
             }
             ErrorKind::Exists if flow == Flow::Push => ("mixed copies", self.note_mixed_copy(&error)),
             ErrorKind::Deleted | ErrorKind::OtherLog
@@ -143,6 +145,25 @@ impl Ledger {
                 .forget_commits(|place| logs.contains(&self.places[place].log));
         }
         is_true
+    }
+
+    /// Returns true if one of these logs has lost a record from `end` on, since the reader has last committed a roll-back of it.
+    fn note_roll_back(&mut self, flow: Flow, logs: &[usize], end: u64) -> bool {
+        let reader = self.readers.entry(flow).or_default();
+        let is_news = |place: &Place| {
+            let known = reader.roll_backs_committed.get(&place.log).copied();
+            logs.contains(&place.log)
+                && place.offset >= end
+                && place.lost.is_some_and(|(at, _)| Some(at) > known)
+        };
+        let oldest = self
+            .places
+            .iter()
+            .filter(|place| is_news(place))
+            .filter_map(|place| Some((place.lost?.0, place.log)))
+            .min();
+        reader.roll_backs_told.extend(oldest.map(|(at, log)| (log, at)));
+        oldest.is_some()
     }
 
     /// Forgets the records from `end` on.

@@ -1,6 +1,7 @@
 //! Workers, and the callers that wait for their results.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_node::api::Job;
@@ -11,11 +12,11 @@ use netchan_proto::batch::known_headers::CALL;
 use super::senders::Wait;
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
-use crate::life::ledger::{Ack, Witness};
+use crate::life::ledger::{Ack, Cause, Witness};
 use crate::life::plan::{Flow, Role, Sharing};
 use crate::life::program::Run;
 use crate::life::{SECOND, pause};
-use crate::runtime::{Sim, now};
+use crate::runtime::{Sim, note, now};
 
 impl Run {
     pub(super) async fn work(&self) -> Outcome {
@@ -35,8 +36,18 @@ impl Run {
         };
         let since = now();
         let run = self.clone();
-        match builder.open().await?.run(3, move |job| run.clone().handle(job)).await {
-            Err(error) => self.life.ledger().told(Flow::Jobs, error),
+        let worker = builder.open().await?;
+        note(&format!("a worker of {:?} is opened", self.program));
+        let outcome = worker.run(3, move |job| run.clone().handle(job)).await;
+        note(&format!("a worker of {:?} has ended", self.program));
+        match outcome {
+            Err(error) => {
+                let mut ledger = self.life.ledger();
+                // A worker that fails may have answers on their way.
+                ledger
+                    .told(Flow::Jobs, error)
+                    .inspect_err(|_| ledger.add_span(Cause::JobsLeft(self.program), Duration::ZERO))
+            }
             Ok(()) => {
                 if plan.readings[&Flow::Jobs].follows && !self.life.ledger().is_stopping(self.program) {
                     self.life.ledger().ended(Flow::Jobs, since, None);

@@ -87,7 +87,8 @@ impl Run {
                 let target = self.target(name.as_str());
                 for cursor in self.node.cursors(&target).await? {
                     if cursor.key.cursor.as_str().starts_with("guest") {
-                        self.node.delete_cursor(&target, cursor.key.cursor.as_str()).await?;
+                        let request = self.node.delete_cursor(&target, cursor.key.cursor.as_str());
+                        self.order(Cause::GuestsRemoved(name.clone()), request).await?;
                     }
                 }
                 Ok(())

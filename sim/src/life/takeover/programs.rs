@@ -213,8 +213,10 @@ impl Player {
                 sender.send_batch(records.collect::<Vec<_>>()).await?;
                 sender.flush().await?;
             }
-            note(&format!("{ids:?} are acknowledged in {channel}"));
-            ids.into_iter().for_each(|id| self.life.state().records.acknowledge(id));
+            for id in ids {
+                note(&format!("#{id} is acknowledged in {channel} with the key {key}"));
+                self.life.state().records.acknowledge(id);
+            }
             self.progressed(since);
         }
     }
@@ -264,6 +266,7 @@ impl Player {
             // It asks again, so that a frozen owner finds a question from after the takeover.
             let Some(newest) = timeout(3 * SECOND, lookup.get(key.to_string())).await else { continue };
             let newest = newest?.record;
+            note(&format!("{:?} of {:?} is answered for the key {key}", self.role, self.machine));
             self.life.check("lookups", |records| records.looked_up(key, since, newest.as_ref()));
             self.progressed(since);
         }

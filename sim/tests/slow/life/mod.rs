@@ -115,7 +115,7 @@ fn records_arrive_once_and_programs_recover() {
         "slow links",
         "silences",
         "steady runs",
-        "abandoned runs",
+        "runs in which unused channels expire",
     ] {
         assert!(seen.contains(what), "no {what}");
     }
