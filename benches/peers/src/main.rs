@@ -29,6 +29,11 @@ mod tls;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
+/// As in the program `netchan`.
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Compare netchan with other systems. For state by key, see `keys --help`, and for awaited writes `awaited --help`
 #[derive(Parser)]
 #[command(bin_name = "benches/peers/run", args_conflicts_with_subcommands = true)]
@@ -59,6 +64,9 @@ enum Command {
     /// Time a start with many channels and a backlog of JSON, beside another build
     #[cfg(feature = "http")]
     Costs(awaited::costs::Options),
+    /// Measure what idle channels and rare writes cost a node
+    #[cfg(feature = "http")]
+    Idle(awaited::idle::Options),
     /// Run a node for `awaited`
     #[cfg(feature = "http")]
     #[command(hide = true)]
@@ -89,7 +97,9 @@ fn main() -> Result<()> {
         #[cfg(feature = "http")]
         Some(Command::AwaitedNode { dir, channels, writers }) => awaited::run_node(&dir, channels, writers)?,
         #[cfg(feature = "http")]
-        Some(Command::Costs(_)) if list_servers => {}
+        Some(Command::Costs(_) | Command::Idle(_)) if list_servers => {}
+        #[cfg(feature = "http")]
+        Some(Command::Idle(idle)) => awaited::idle::compare(&idle)?,
         #[cfg(feature = "http")]
         Some(Command::Costs(costs)) => awaited::costs::compare(&costs)?,
         Some(Command::Client { task }) => streams::run_client(&task)?,

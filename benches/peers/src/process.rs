@@ -23,23 +23,38 @@ impl Process {
 
     /// User and system time of all threads so far, and of the children that have ended.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        let stat = fs::read_to_string(self.path("stat"))?;
-        // The second field is the name, which may contain spaces. The times are fields 14 to 17.
-        let (_, fields) = stat.rsplit_once(')').context("unexpected process statistics")?;
-        let ticks = fields.split_whitespace().skip(11).take(4).map(str::parse::<f64>);
-        Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
+        cpu_seconds(self.0.id())
     }
 
     /// The most resident memory since [`Process::reset_peak`].
     pub fn peak_mib(&self) -> Result<f64> {
+        self.mib("VmHWM:")
+    }
+
+    /// The memory that is resident now.
+    #[cfg(feature = "http")]
+    pub fn resident_mib(&self) -> Result<f64> {
+        self.mib("VmRSS:")
+    }
+
+    fn mib(&self, field: &str) -> Result<f64> {
         let status = fs::read_to_string(self.path("status"))?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-        Ok(peak.context("a process has ended early")?.trim().parse::<f64>()? / 1024.0)
+        let size = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
+        Ok(size.context("a process has ended early")?.trim().parse::<f64>()? / 1024.0)
     }
 
     pub fn reset_peak(&self) -> Result<()> {
         fs::write(self.path("clear_refs"), "5").context("cannot reset a process's peak memory")
     }
+}
+
+/// [`Process::cpu_seconds`] of any process.
+pub fn cpu_seconds(id: u32) -> Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
+    // The second field is the name, which may contain spaces. The times are fields 14 to 17.
+    let (_, fields) = stat.rsplit_once(')').context("unexpected process statistics")?;
+    let ticks = fields.split_whitespace().skip(11).take(4).map(str::parse::<f64>);
+    Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
 }
 
 impl Drop for Process {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use anyhow::Result;
 use futures_util::future::{BoxFuture, try_join_all};
 use tokio::runtime::Runtime;
+
+use super::usage::{Cost, Meter};
 
 #[derive(Clone, Copy)]
 pub struct Case {
@@ -50,14 +51,14 @@ impl Load {
         Ok(Load { writers: writers.collect(), is_over })
     }
 
-    /// Writes until `wait` returns, and returns the records of a second.
-    pub fn measure(self, runtime: &Runtime, wait: impl FnOnce() -> Result<()>) -> Result<f64> {
-        let began = Instant::now();
+    /// Writes until `wait` returns. `server` is the id of the process that stores the records.
+    pub fn measure(self, runtime: &Runtime, server: u32, wait: impl FnOnce() -> Result<()>) -> Result<Cost> {
+        let meter = Meter::start(server)?;
         let tasks: Vec<_> = self.writers.into_iter().map(|writer| runtime.spawn(writer)).collect();
         let waited = wait();
         self.is_over.store(true, Ordering::Relaxed);
-        let time = began.elapsed();
         let records = runtime.block_on(try_join_all(tasks))?.into_iter().sum::<Result<u64>>()?;
-        waited.map(|()| records as f64 / time.as_secs_f64())
+        waited?;
+        meter.finish(records)
     }
 }

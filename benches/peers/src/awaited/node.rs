@@ -13,6 +13,7 @@ use netchan_http::{Server, Service};
 use tokio::runtime::{Builder, Runtime};
 
 use super::load::Case;
+use super::usage::Cost;
 use super::writers::Native;
 use crate::process::Process;
 
@@ -25,7 +26,7 @@ pub fn run_node(dir: &Path, channels: usize, writers: usize) -> Result<()> {
     let node = runtime.block_on(Node::builder().data_dir(dir).listen("127.0.0.1:0").start())?;
     let server = runtime.block_on(Server::builder("127.0.0.1:0").bind())?;
     server.serve(Service::builder(&node).open()?)?;
-    drop(runtime.block_on(Native::open(&node, "", channels))?);
+    drop(runtime.block_on(Native::open(&node, "", 0..channels))?);
     println!("{} {}", node.local_addr().context("not listening")?, server.local_addr());
     for line in io::stdin().lines() {
         let line = line?;
@@ -35,11 +36,10 @@ pub fn run_node(dir: &Path, channels: usize, writers: usize) -> Result<()> {
         let (least, checkpoints) = (Duration::from_secs_f64(seconds.parse()?), checkpoints.parse()?);
         let wait = || wait(&runtime, &node, least, checkpoints);
         if command == "embedded" {
-            let senders = runtime.block_on(Native::open(&node, "", channels))?;
-            println!(
-                "{}",
-                runtime.block_on(senders.load(Case { channels, writers }))?.measure(&runtime, wait)?
-            );
+            let senders = runtime.block_on(Native::open(&node, "", 0..channels))?;
+            let load = runtime.block_on(senders.load(Case { channels, writers }))?;
+            let cost = load.measure(&runtime, std::process::id(), wait)?;
+            println!("{}", serde_json::to_string(&cost)?);
         } else {
             wait().map(|()| println!())?;
         }
@@ -76,7 +76,7 @@ fn wait(runtime: &Runtime, node: &Node, least: Duration, checkpoints: u64) -> Re
 pub struct NodeProcess {
     pub native: SocketAddr,
     pub http: SocketAddr,
-    process: Process,
+    pub process: Process,
     answers: BufReader<ChildStdout>,
 }
 
@@ -106,8 +106,12 @@ impl NodeProcess {
     }
 
     /// Measures writers in the node's own process.
-    pub fn embedded(&mut self, least: Duration, checkpoints: u64) -> Result<f64> {
-        Ok(self.ask("embedded", least, checkpoints)?.parse()?)
+    pub fn embedded(&mut self, least: Duration, checkpoints: u64) -> Result<Cost> {
+        Ok(serde_json::from_str(&self.ask("embedded", least, checkpoints)?)?)
+    }
+
+    pub fn id(&self) -> u32 {
+        self.process.0.id()
     }
 
     pub fn stop(mut self) -> Result<()> {
