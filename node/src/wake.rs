@@ -3,11 +3,14 @@
 //! No wake-up is lost: a machine first [sets](DriverWaker::set) its driver's waker, then looks for work; another thread first
 //! leaves the work, then wakes. So either the machine finds the work, or its driver is woken after that.
 
+mod stream_waker;
+
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::task::{Wake, Waker};
 
+pub(crate) use self::stream_waker::StreamWaker;
 use crate::sync::{AtomicBool, Mutex, MutexGuard};
 
 /// Takes a lock. A panic of another thread that had it is ignored: no code leaves the locked data inconsistent.

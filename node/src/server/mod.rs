@@ -9,9 +9,9 @@
 //! |---|---|
 //! | `served` | the connection: frames to streams, turns, shutdown |
 //! | `shared` | what its streams share |
-//! | `read_streams`, `stream_waker` | the order in which streams that read have their turns |
+//! | `read_streams` | the order in which streams that read have their turns |
 //! | `read_stream`, `log_sender`, `filtering` | a stream that reads: its requests, its batches, its filter |
-//! | `publish_stream` | a stream that publishes |
+//! | `publish_streams`, `publish_stream` | which of the streams that publish have a turn; one of them |
 //! | `watch_stream` | a stream that reports which channels exist, and where they end |
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
 //! | `work`, `call_finder`, `outcomes` | what workers and callers need from the disk |
@@ -40,6 +40,7 @@ mod log_sender;
 mod lookups;
 mod outcomes;
 mod publish_stream;
+mod publish_streams;
 mod read_memory;
 mod read_stream;
 mod read_streams;
@@ -47,7 +48,6 @@ mod requests;
 mod run;
 mod served;
 mod shared;
-mod stream_waker;
 mod visible;
 mod watch_stream;
 mod work;

@@ -9,7 +9,6 @@ pub(super) mod disk;
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -27,7 +26,6 @@ use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult, OwnedClaim};
 use super::shared::{Shared, Step};
 use crate::core::stats::{ListedStream, StreamProgress};
-use crate::wake::Ready;
 
 /// Publishers of one connection that get a full window.
 const FULL_WINDOWS: usize = 8;
@@ -95,25 +93,25 @@ pub(super) struct PublishStream {
     id: StreamId,
     /// `None` until the log is open.
     appender: Option<Appender>,
-    ready: Arc<Ready>,
     waker: Waker,
     listed: ListedStream,
 }
 
 impl PublishStream {
     /// `others` is the number of streams of this connection that publish already.
-    pub(super) fn new(id: StreamId, open: PublishOpen, others: usize, shared: &mut Shared) -> PublishStream {
+    pub(super) fn new(
+        id: StreamId,
+        open: PublishOpen,
+        others: usize,
+        waker: Waker,
+        shared: &mut Shared,
+    ) -> PublishStream {
         shared.connection.measure_round_trip();
-        let ready = Ready::new(&shared.driver);
         let window = if others < FULL_WINDOWS { CREDIT_WINDOW } else { SMALL_WINDOW };
         let listed = shared.list_stream(ReaderKind::Publishes, &open.name);
         let (node, rights) = (shared.node.clone(), shared.rights().clone());
         shared.jobs.push(id, move || JobResult::Claimed(claim(&node, &open, window, &rights)));
-        PublishStream { id, appender: None, waker: Waker::from(Arc::clone(&ready)), ready, listed }
-    }
-
-    pub(super) fn id(&self) -> StreamId {
-        self.id
+        PublishStream { id, appender: None, waker, listed }
     }
 
     /// The job is done that opens the log.
@@ -126,7 +124,6 @@ impl PublishStream {
                 progress.credit.set(opened.credit);
                 let appender = Appender::new(log, claim, opened.credit, shared.now);
                 self.appender = Some(Appender { is_forgotten, in_use, ..appender });
-                self.ready.set();
                 Step::Moved
             }
             Err(error) => self.fail(error, shared),
@@ -138,7 +135,6 @@ impl PublishStream {
         if let Some(appender) = &mut self.appender {
             appender.received += data.len() as u64;
             appender.enqueue(data);
-            self.ready.set();
         }
         Step::Moved
     }
@@ -169,7 +165,6 @@ impl PublishStream {
             appender.notes += 1;
         }
         appender.queue.push_back(item);
-        self.ready.set();
         Step::Moved
     }
 
@@ -187,7 +182,6 @@ impl PublishStream {
             appender.in_use = appender.in_use.take().or(in_use);
             appender.notes -= usize::from(appender.is_noting);
             (appender.is_noting, appender.is_saving) = (false, false);
-            self.ready.set();
         }
         Step::Moved
     }
@@ -208,7 +202,6 @@ impl PublishStream {
     pub(super) fn on_close(&mut self) -> Step {
         if let Some(appender) = &mut self.appender {
             appender.is_closing = true;
-            self.ready.set();
         }
         Step::Moved
     }
@@ -246,10 +239,6 @@ impl PublishStream {
     /// Appends what it can, and acknowledges what the log has.
     pub(super) fn turn(&mut self, shared: &mut Shared) -> Step {
         let Some(appender) = &mut self.appender else { return Step::Idle };
-        let is_due = appender.deadline().is_some_and(|at| at <= shared.now);
-        if !self.ready.take() && !is_due {
-            return Step::Idle;
-        }
         let mut context = Context::from_waker(&self.waker);
         let done = appender
             .append_queued(self.id, self.listed.progress(), &mut context, shared)
@@ -272,11 +261,6 @@ impl PublishStream {
         }
         self.listed.progress().credit.set(shared.connection.credit(self.id));
         Step::Moved
-    }
-
-    /// Gives it a turn, because something that it may wait for has changed, such as another stream's large batch.
-    pub(super) fn wake(&self) {
-        self.ready.set();
     }
 
     fn fail(&self, error: ErrorFrame, shared: &mut Shared) -> Step {
@@ -637,6 +621,8 @@ fn within_batch(frame: &str) -> ErrorFrame {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use netchan_proto::{ChannelName, ProducerId};
     use netchan_store::disk::SimDisk;

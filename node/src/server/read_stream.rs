@@ -26,9 +26,9 @@ use super::log_sender::{LogSender, Wait};
 use super::read_memory::ReadPermit;
 use super::run::BytePosition;
 use super::shared::{Shared, Step};
-use super::stream_waker::StreamWaker;
 use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;
+use crate::wake::StreamWaker;
 
 /// Finds out where reading begins in a log. Blocks.
 pub(super) fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, ErrorFrame> {
@@ -108,7 +108,7 @@ pub(super) struct ReadStream {
     state: State,
     /// It was woken since it last looked for its channel or for records.
     is_woken: bool,
-    stream_waker: Arc<StreamWaker>,
+    stream_waker: Arc<StreamWaker<StreamId>>,
     waker: Waker,
     listed: ListedStream,
     /// Known once the start is found.
@@ -123,7 +123,7 @@ impl ReadStream {
     pub(super) fn new(
         id: StreamId,
         open: Open,
-        stream_waker: Arc<StreamWaker>,
+        stream_waker: Arc<StreamWaker<StreamId>>,
         shared: &mut Shared,
     ) -> ReadStream {
         let listed = shared.list_stream(ReaderKind::Reads, &open.name);

@@ -18,9 +18,8 @@ use netchan_proto::{Filter, Instant};
 use super::log_sender::Wait;
 use super::read_stream::ReadStream;
 use super::shared::{Shared, Step};
-use super::stream_waker::StreamWaker;
 use crate::core::budget::StreamPermit;
-use crate::wake::{DriverWaker, Mailbox};
+use crate::wake::{DriverWaker, Mailbox, StreamWaker};
 
 /// Rounds through the active streams in one call of `serve`. The output buffer is full after a few.
 const ROUNDS: usize = 64;

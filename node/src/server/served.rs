@@ -18,6 +18,7 @@ use super::job_queue::{Completion, JobQueue};
 use super::job_result::JobResult;
 use super::job_streams::{JobStream, JobStreams};
 use super::publish_stream::PublishStream;
+use super::publish_streams::PublishStreams;
 use super::read_memory::ReadMemory;
 use super::read_streams::ReadStreams;
 use super::shared::{Shared, Step};
@@ -39,7 +40,7 @@ const WORK_EVENTS: usize = 512;
 pub struct Served {
     shared: Shared,
     readers: ReadStreams,
-    publishers: Vec<PublishStream>,
+    publishers: PublishStreams,
     watchers: Vec<WatchStream>,
     job_streams: JobStreams,
     cursor_changes: CursorChanges,
@@ -113,8 +114,8 @@ impl Served {
         };
         Served {
             readers: ReadStreams::new(&shared.driver),
+            publishers: PublishStreams::new(&shared.driver),
             shared,
-            publishers: Vec::new(),
             watchers: Vec::new(),
             job_streams: JobStreams::default(),
             cursor_changes: CursorChanges::default(),
@@ -182,7 +183,7 @@ impl Served {
     pub fn is_drained(&self) -> bool {
         !self.shared.jobs.is_busy()
             && self.readers.is_drained()
-            && self.publishers.iter().all(PublishStream::is_drained)
+            && self.publishers.is_drained()
             && self.job_streams.is_drained()
     }
 
@@ -291,7 +292,7 @@ impl Served {
     fn on_job_result(&mut self, stream: StreamId, result: JobResult) {
         let shared = &mut self.shared;
         let reader = self.readers.wake(stream);
-        let publisher = publisher(&mut self.publishers, stream);
+        let publisher = self.publishers.wake(stream);
         let step = match (result, reader, publisher) {
             (JobResult::Resolved(resolved), Some(reader), _) => reader.on_resolved(resolved, shared),
             (JobResult::Loaded { from, permit, loaded }, Some(reader), _) => {
@@ -362,18 +363,13 @@ impl Served {
             }
             Event::CloseRequest(id) if self.job_streams.on_close(id, shared) => return,
             Event::CloseRequest(id) => (id, readers.wake(id).map(|it| it.on_close(shared))),
-            Event::PublishRequest(id, open) => {
-                let others = self.publishers.len();
-                return self.publishers.push(PublishStream::new(id, open, others, shared));
-            }
-            Event::PublishData(id, range) => (id, publisher(publishers, id).map(|it| it.on_data(range))),
-            Event::NoteRequest(id, note) => {
-                (id, publisher(publishers, id).map(|it| it.on_note(note, shared)))
-            }
+            Event::PublishRequest(id, open) => return publishers.open(id, open, shared),
+            Event::PublishData(id, range) => (id, publishers.wake(id).map(|it| it.on_data(range))),
+            Event::NoteRequest(id, note) => (id, publishers.wake(id).map(|it| it.on_note(note, shared))),
             Event::AppendRequest(id, append) => {
-                (id, publisher(publishers, id).map(|it| it.on_append(append, shared)))
+                (id, publishers.wake(id).map(|it| it.on_append(append, shared)))
             }
-            Event::PublishCloseRequest(id) => (id, publisher(publishers, id).map(PublishStream::on_close)),
+            Event::PublishCloseRequest(id) => (id, publishers.wake(id).map(PublishStream::on_close)),
             Event::Request(id, request) => {
                 shared.stats.requests.add(1);
                 if let Some(other) = self.cursor_changes.add(id, request, !self.watchers.is_empty()) {
@@ -460,19 +456,19 @@ impl Served {
         }
         let shared = &mut self.shared;
         let count = self.publishers.len();
-        self.publishers.retain_mut(|publisher| publisher.turn(shared) != Step::Over);
+        self.publishers.serve(shared);
         if self.publishers.len() > 1
             && shared.connection.wants_memory()
             && shared.budget.is_stalled(shared.now)
         {
-            self.publishers.retain(|publisher| publisher.end_if_blocked(shared) != Step::Over);
+            self.publishers.end_blocked(shared);
         }
         self.on_publishers_gone(count);
     }
 
     /// Wakes the streams that may wait for the permission for a large batch.
-    fn wake_senders(&self) {
-        self.publishers.iter().for_each(PublishStream::wake);
+    fn wake_senders(&mut self) {
+        self.publishers.wake_all();
         self.job_streams.wake();
     }
 
@@ -534,7 +530,7 @@ impl Served {
         self.shared.read_memory.forget(stream);
         self.shared.jobs.forget(stream);
         let count = self.publishers.len();
-        self.publishers.retain(|publisher| publisher.id() != stream);
+        self.publishers.remove(stream);
         self.on_publishers_gone(count);
     }
 
@@ -543,13 +539,13 @@ impl Served {
     fn on_publishers_gone(&mut self, before: usize) {
         if self.publishers.len() < before {
             self.shared.budget.stop_waiting_for_large();
-            self.publishers.iter().for_each(PublishStream::wake);
+            self.publishers.wake_all();
         }
     }
 
     /// Bytes that were published and are not in a log yet, and those of jobs that are on their way.
     fn unappended_bytes(&self) -> usize {
-        self.publishers.iter().map(PublishStream::held).sum::<usize>() + self.job_streams.held()
+        self.publishers.held() + self.job_streams.held()
     }
 
     /// Updates what the connection counts against the node's budget. Ends the connection if its data does not move while others
@@ -565,7 +561,7 @@ impl Served {
             patterns: self.watchers.iter().map(WatchStream::bytes).sum::<usize>()
                 + self.readers.filter_bytes(),
             unappended: self.unappended_bytes() - queued,
-            awaits_input: self.publishers.iter().all(PublishStream::awaits_input),
+            awaits_input: self.publishers.all_await_input(),
             queued,
             read: self.shared.read_memory.held(),
             lacks_read_memory: self.shared.read_memory.is_starved(),
@@ -593,7 +589,7 @@ impl Served {
 
     fn end(&mut self, why: DisconnectReason) {
         self.readers = ReadStreams::new(&self.shared.driver);
-        self.publishers.clear();
+        self.publishers = PublishStreams::new(&self.shared.driver);
         self.watchers.clear();
         self.job_streams.clear(self.shared.now);
         self.shared.budget.release_large();
@@ -612,10 +608,6 @@ fn needs_store(event: &Event) -> bool {
         Event::Request(_, request) => !requests::needs_no_store(request),
         event => event.opening().is_some(),
     }
-}
-
-fn publisher(publishers: &mut [PublishStream], id: StreamId) -> Option<&mut PublishStream> {
-    publishers.iter_mut().find(|publisher| publisher.id() == id)
 }
 
 impl Machine for Served {
@@ -664,7 +656,7 @@ impl Machine for Served {
             return self.shared.connection.has_outbound().then_some(ended.last_words_until);
         }
         let connection = self.shared.connection.deadline().map(|(at, _)| at);
-        let publishers = self.publishers.iter().filter_map(PublishStream::deadline);
+        let publishers = self.publishers.deadline().into_iter();
         let readers = self.readers.deadline();
         let budget = self.shared.budget.deadline();
         publishers

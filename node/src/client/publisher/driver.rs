@@ -30,12 +30,12 @@ impl PublisherCore {
 
     /// See [`SenderBuilder::resend_written`](crate::SenderBuilder::resend_written). Call it before the first connection.
     pub fn resend_written(&mut self) {
-        self.0.streams.iter_mut().for_each(|stream| stream.publication.resend_written());
+        self.0.streams.wake_all().for_each(|stream| stream.publication.resend_written());
     }
 
     /// Accepts no more records from any handle. Ends when all are acknowledged.
     pub fn begin_close(&self) {
-        self.0.streams.iter().for_each(|stream| stream.queue.begin_close());
+        self.0.streams.all().for_each(|stream| stream.queue.begin_close());
     }
 }
 

@@ -25,7 +25,7 @@ impl PublisherStream {
         reconnect: &mut Reconnect,
         now: Instant,
     ) -> Result<(), ClientError> {
-        self.ready.set();
+        self.is_due = true;
         if !matches!(&frame, Frame::StreamError(_, error) if error.code == ErrorCode::GOING_AWAY) {
             self.patience.on_served();
         }

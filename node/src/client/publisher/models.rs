@@ -13,6 +13,7 @@ use netchan_proto::{AsRecord, ChannelName, ProducerId};
 use super::handle::{Publisher, Reached};
 use super::queue::{Producer, Refused, SendQueue, closed};
 use crate::sync::model;
+use crate::wake::{DriverWaker, Mailbox, StreamWaker};
 
 const PRODUCER: ProducerId = ProducerId([7; 16]);
 
@@ -57,6 +58,32 @@ fn a_sender_that_waits_for_room_and_the_driver_wake_each_other() {
             block_on(Reached::new(sending, Some(last), AckLevel::Durable)).unwrap();
         });
         drive(&queue, 2);
+        sender.join().unwrap();
+    });
+}
+
+/// As a link does, the driver looks at a queue only when its number is in the mailbox.
+#[test]
+fn each_record_wakes_a_sleeping_publisher() {
+    model(3, || {
+        let driver = Arc::new(DriverWaker::default());
+        let woken = Arc::new(Mailbox::new(&driver));
+        let (queue, waker) = (queue(Some(0), 1 << 20), StreamWaker::new(0, &woken));
+        queue.set_driver(&Arc::clone(&waker).into());
+        assert!(queue.take().is_none());
+        let sending = Arc::clone(&queue);
+        let sender = thread::spawn(move || [send(&sending), send(&sending)]);
+        let mut taken = 0;
+        block_on(poll_fn(|cx| {
+            driver.set(cx.waker());
+            while woken.take().is_some() {
+                waker.on_taken();
+                while let Some(Queued::Batch(batch)) = queue.take() {
+                    taken += batch.len();
+                }
+            }
+            if taken == 2 { Poll::Ready(()) } else { Poll::Pending }
+        }));
         sender.join().unwrap();
     });
 }

@@ -57,6 +57,11 @@ impl Patience {
         (self.unreachable_since, self.unserved_since, self.dials_at) = (None, None, None);
     }
 
+    /// Returns true if no time runs for it.
+    pub(super) fn is_served(&self) -> bool {
+        self.unreachable_since.is_none() && self.unserved_since.is_none() && self.dials_at.is_none()
+    }
+
     pub(super) fn on_turned_away(&mut self) {
         self.unreachable_since = self.unserved_since.take().or(self.unreachable_since);
     }

@@ -7,6 +7,8 @@ use netchan_proto::limits::LINK_WINDOW;
 
 /// A publisher is fast if a whole window is acknowledged within this time, while its link has room for more.
 const FAST_ROUND: Duration = Duration::from_secs(2);
+/// It has to be fast this often in a row to be worth a new connection.
+const FAST_ROUNDS: u8 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Speed {
@@ -18,6 +20,11 @@ pub(super) struct Speed {
 }
 
 impl Speed {
+    /// Returns true if it is worth a connection of its own.
+    pub(super) fn is_fast(&self) -> bool {
+        self.fast_rounds >= FAST_ROUNDS
+    }
+
     pub(super) fn on_blocked(&mut self, in_flight: usize, now: Instant) {
         let windows = u32::try_from(in_flight / LINK_WINDOW).unwrap_or(u32::MAX).max(1);
         self.round.get_or_insert((in_flight, now.plus(FAST_ROUND * windows)));

@@ -1,7 +1,6 @@
 //! One publisher on a link: opens its stream, sends its requests, and ends.
 
 use std::sync::Arc;
-use std::task::Waker;
 
 use netchan_proto::client::parts::Publication;
 use netchan_proto::conn::Connection;
@@ -19,7 +18,6 @@ use crate::client::reconnect::Reconnect;
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::wake::{DriverWaker, Ready};
 
 /// A request without a reply.
 #[derive(Debug)]
@@ -39,8 +37,8 @@ pub(crate) struct PublisherStream {
     pub(crate) chosen: ChosenLog,
     /// Its probes share a small rate with those of other such publishers.
     pub(crate) is_metered: bool,
-    /// Set when its queue or a frame may have given it something to do.
-    pub(super) ready: Arc<Ready>,
+    /// It gets a turn, since its queue or a frame may have given it something to do.
+    pub(super) is_due: bool,
     pub(super) patience: Patience,
     pub(super) speed: Speed,
     backoff: Backoff,
@@ -91,7 +89,7 @@ impl PublisherStream {
             publication: Publication::new(open, resume),
             chosen: ChosenLog::default(),
             is_metered: false,
-            ready: Ready::new(&Arc::default()),
+            is_due: true,
             patience: Patience::new(options.give_up),
             speed: Speed::default(),
             backoff: Backoff::new(node.seed()),
@@ -110,11 +108,16 @@ impl PublisherStream {
         (stream, Publisher::new(queue))
     }
 
-    /// Its queue wakes this driver from now on.
-    pub(super) fn driven_by(mut self, driver: &Arc<DriverWaker>) -> PublisherStream {
-        self.ready = Ready::new(driver);
-        self.queue.set_driver(&Waker::from(Arc::clone(&self.ready)));
-        self
+    /// Returns true if the link has nothing to do for it until its queue wakes it, a frame comes for it, or the connection changes.
+    pub(super) fn is_idle(&self) -> bool {
+        let wants_turn = self.is_due || self.is_over || self.open_at.is_some();
+        let is_under_way = self.awaits_answer() || self.publication.is_within_large();
+        let may_move = self.speed.is_leaving || self.speed.is_fast();
+        !wants_turn && !is_under_way && !may_move && self.patience.is_served()
+    }
+
+    pub(super) fn awaits_answer(&self) -> bool {
+        !self.publication.is_at_rest() || !self.requests.is_empty()
     }
 
     pub(super) fn owns(&self, id: StreamId) -> bool {
@@ -174,7 +177,7 @@ impl PublisherStream {
                 RequestKind::Info => connection.request(Request::Stat(name)).ok(),
             };
             if request.stream.is_none() {
-                self.ready.set(); // the end of any other stream makes room
+                self.is_due = true; // the end of any other stream makes room
             }
         }
     }
@@ -216,7 +219,7 @@ impl PublisherStream {
         self.open_at.get_or_insert(Instant(0));
         (self.speed, self.patience.dials_at) = (Speed::default(), None);
         self.requests.iter_mut().for_each(|request| request.stream = None);
-        self.ready.set();
+        self.is_due = true;
     }
 }
 

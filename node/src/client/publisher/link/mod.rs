@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | this one | the connection: hands frames to their streams, and tells all of them of a failure |
+//! | `streams` | its publishers, and which of them sleep |
 //! | `turns`, `pace` | who opens and sends next, and how much may be on its way |
 //! | `pool` | the links to one node, and which of them a publisher or a request gets |
 //! | `moves` | gives a fast publisher a link of its own, and takes that away again |
@@ -12,6 +13,7 @@ mod moves;
 mod pace;
 mod pool;
 mod requests;
+mod streams;
 mod turns;
 
 use std::sync::Arc;
@@ -29,6 +31,7 @@ use self::pace::{Pacer, Probes};
 pub(crate) use self::pool::Pool;
 use self::pool::{Arrival, Inbox};
 use self::requests::Requests;
+use self::streams::Streams;
 use super::stream::PublisherStream;
 use crate::client::failure::client_error;
 use crate::client::reconnect::{Client, Loss, Reconnect};
@@ -44,7 +47,7 @@ const WORK_BUDGET: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Link {
     reconnect: Reconnect,
-    pub(super) streams: Vec<PublisherStream>,
+    pub(super) streams: Streams,
     requests: Requests,
     inbox: Arc<Inbox>,
     /// `None` if no other user can come.
@@ -55,8 +58,6 @@ pub(crate) struct Link {
     pub(crate) spawned: Vec<Link>,
     pacer: Pacer,
     probes: Probes,
-    /// The index of the publisher whose turn is next.
-    next_turn: usize,
     /// The publishers that have something to send within this call of `work`.
     round: Vec<usize>,
     /// The bytes that were read before a publisher has joined. It has reached the node only when more come.
@@ -71,9 +72,11 @@ impl Link {
     /// A link for this publisher alone.
     pub(crate) fn new(node: &NodeCore, stream: PublisherStream) -> Link {
         let inbox = Arc::new(Inbox::new());
+        let mut streams = Streams::new(&inbox.driver);
+        streams.push(Box::new(stream));
         Link {
             reconnect: Reconnect::new(node, Roles::PUBLISHES),
-            streams: vec![stream.driven_by(&inbox.driver)],
+            streams,
             requests: Requests::default(),
             inbox,
             pool: None,
@@ -81,7 +84,6 @@ impl Link {
             spawned: Vec::new(),
             pacer: Pacer::default(),
             probes: Probes::default(),
-            next_turn: 0,
             round: Vec::new(),
             joined_at: None,
             is_draining: false,
@@ -97,12 +99,12 @@ impl Link {
         while let Some(arrival) = self.inbox.arrivals.take() {
             match arrival {
                 Arrival::Request(request) => self.requests.send(*request, &mut self.reconnect, now),
-                Arrival::Publisher(stream) => self.admit(*stream, now),
+                Arrival::Publisher(stream) => self.admit(stream, now),
             }
         }
     }
 
-    fn admit(&mut self, mut stream: PublisherStream, now: Instant) {
+    fn admit(&mut self, mut stream: Box<PublisherStream>, now: Instant) {
         match self.reconnect.ready_connection() {
             Some(connection) => {
                 stream.patience.on_joined(now);
@@ -112,7 +114,7 @@ impl Link {
             None if !stream.was_opened => self.reconnect.retry_now(),
             None => {}
         }
-        self.streams.push(stream.driven_by(&self.inbox.driver));
+        self.streams.push(stream);
     }
 
     /// Any byte that has come since a publisher joined shows that the connection is alive.
@@ -120,12 +122,12 @@ impl Link {
         if let Some(connection) = self.reconnect.ready_connection()
             && self.joined_at.take_if(|bytes| *bytes < connection.traffic().bytes_in).is_some()
         {
-            self.streams.iter_mut().for_each(|stream| stream.patience.on_reached());
+            self.streams.awake_mut().for_each(|stream| stream.patience.on_reached());
         }
     }
 
     fn on_stream_frame(&mut self, id: StreamId, frame: Frame, now: Instant) {
-        let Some(index) = self.streams.iter().position(|stream| stream.owns(id)) else {
+        let Some(index) = self.streams.wake_owner(id) else {
             return self.requests.on_frame(id, frame, &self.reconnect);
         };
         let stream = &mut self.streams[index];
@@ -142,7 +144,7 @@ impl Link {
     fn on_stream_failure(&mut self, index: usize, error: &ClientError, now: Instant) {
         let code = if let ClientError::Refused(error) = error { error.code } else { ErrorCode::NONE };
         if code == ErrorCode::GOING_AWAY {
-            self.streams.iter_mut().for_each(|stream| stream.patience.on_turned_away());
+            self.streams.awake_mut().for_each(|stream| stream.patience.on_turned_away());
         }
         // Only a connector finds the node that serves now. Without a pool, it may also find the channel elsewhere.
         let others_finish = self.is_draining && self.streams.len() > 1;
@@ -164,7 +166,7 @@ impl Link {
 
     /// Closes a connection that works, and makes another one.
     fn restart(&mut self, why: impl Fn(&ChannelName) -> Error, now: Instant) {
-        for stream in &mut self.streams {
+        for stream in self.streams.wake_all() {
             stream.forget_connection();
             stream.failure.get_or_insert_with(|| why(&stream.queue.name));
         }
@@ -174,16 +176,16 @@ impl Link {
     /// Records are sent again on the next connection. Requests are not, since they may have been carried out.
     fn forget_connection(&mut self, loss: &Loss) {
         self.requests.fail(|about| loss.to_error(about));
-        self.streams.iter_mut().for_each(PublisherStream::forget_connection);
+        self.streams.wake_all().for_each(PublisherStream::forget_connection);
     }
 
     /// A longer heartbeat applies only while nothing waits for the node.
     fn expect_answers(&mut self) {
-        let waits =
-            |stream: &PublisherStream| !stream.publication.is_at_rest() || !stream.requests.is_empty();
         if self.reconnect.node().heartbeat().is_some()
             && let Some(connection) = self.reconnect.connection()
-            && (connection.awaits_pong() || self.requests.are_awaited() || self.streams.iter().any(waits))
+            && (connection.awaits_pong()
+                || self.requests.are_awaited()
+                || self.streams.awake().any(PublisherStream::awaits_answer))
         {
             connection.expect_answer();
         }
@@ -200,7 +202,7 @@ impl Link {
     }
 
     fn remove_finished(&mut self) {
-        while let Some(index) = self.streams.iter().rposition(|stream| stream.is_over) {
+        while let Some(index) = self.streams.position_awake(|stream| stream.is_over) {
             self.remove(index);
         }
         if self.is_over() {
@@ -217,8 +219,10 @@ impl Client for Link {
     fn on_frame(&mut self, frame: Frame, now: Instant) {
         match frame {
             Frame::Ready(peer) => {
-                self.streams.iter_mut().for_each(|stream| stream.patience.on_reached());
-                match self.streams.iter().try_for_each(|it| it.chosen.check_peer(peer.node, &it.queue.name)) {
+                self.streams.awake_mut().for_each(|stream| stream.patience.on_reached());
+                let checked =
+                    self.streams.all().try_for_each(|it| it.chosen.check_peer(peer.node, &it.queue.name));
+                match checked {
                     Ok(()) => self.open_streams(now),
                     Err(why) => self.restart(|_| why.clone(), now),
                 }
@@ -226,7 +230,7 @@ impl Client for Link {
             Frame::GoAway(go_away) => {
                 self.is_draining = true;
                 self.streams
-                    .iter()
+                    .all()
                     .for_each(|it| it.queue.events.push(Event::GoingAway { drain: go_away.drain }));
             }
             Frame::PublishOpened(id, _)
@@ -247,7 +251,7 @@ impl Client for Link {
     }
 
     fn on_retry(&mut self, loss: &Loss, retry_in: Duration, now: Instant) {
-        for stream in &mut self.streams {
+        for stream in self.streams.wake_all() {
             let why = match stream.failure.take() {
                 Some(why) => self.reconnect.name_peer(why),
                 None => loss.to_error(&stream.queue.name),
@@ -261,7 +265,7 @@ impl Client for Link {
 
     fn on_end(&mut self, loss: &Loss) {
         self.forget_connection(loss);
-        for stream in &mut self.streams {
+        for stream in self.streams.wake_all() {
             stream.finish(loss.to_error(&stream.queue.name));
         }
         self.remove_finished();
@@ -285,20 +289,21 @@ impl Machine for Link {
         self.remove_finished();
         self.count_control_frames(now);
         self.expect_answers();
+        self.streams.put_idle_to_sleep();
         if has_more {
             waker.wake_by_ref();
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let patience = self.streams.iter().filter_map(|stream| stream.patience.deadline(&self.reconnect));
+        let patience = self.streams.awake().filter_map(|stream| stream.patience.deadline(&self.reconnect));
         patience.chain(self.reconnect.deadline()).chain(self.wake_at).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
         for stream in self
             .streams
-            .iter_mut()
+            .awake_mut()
             .filter(|it| it.patience.deadline(&self.reconnect).is_some_and(|at| at <= now))
         {
             stream.finish(stream.patience.error(&stream.queue.name));
@@ -329,7 +334,7 @@ impl ConnectingMachine for Link {
         if self.is_over() {
             return;
         }
-        for stream in &mut self.streams {
+        for stream in self.streams.wake_all() {
             stream.forget_connection();
             stream.failure = None;
         }

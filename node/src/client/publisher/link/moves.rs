@@ -10,9 +10,7 @@ use netchan_proto::limits::LINK_WINDOW;
 use super::Link;
 use crate::client::publisher::speed::Speed;
 
-/// A publisher has to be fast this often in a row to be worth a new connection.
-const FAST_ROUNDS: u8 = 2;
-/// It returns if it sends fewer bytes in this time.
+/// A publisher returns if it sends fewer bytes in this time.
 const SLOW: (u64, Duration) = (1 << 20, Duration::from_secs(30));
 
 /// The bytes that the only publisher of a link has sent in the period that ends at `until`.
@@ -41,7 +39,7 @@ impl Link {
             }
         }
         self.exclusive.as_ref().map(|usage| usage.until).inspect(|until| self.wake_at(*until));
-        while let Some(index) = self.streams.iter().position(|stream| {
+        while let Some(index) = self.streams.position_awake(|stream| {
             stream.speed.is_leaving
                 && !stream.is_over
                 && stream.publication.is_at_rest()
@@ -54,7 +52,7 @@ impl Link {
     /// A router may have forgotten the connection, or the node may not read it. A newcomer would get through by dialling.
     fn leave_if_silent(&mut self, now: Instant) {
         while self.joined_at.is_some() && self.pool.is_some() {
-            let newcomers = self.streams.iter().enumerate().filter(|(_, stream)| !stream.is_over);
+            let newcomers = self.streams.awake().enumerate().filter(|(_, stream)| !stream.is_over);
             match newcomers.filter_map(|(index, it)| Some((it.patience.dials_at?, index))).min() {
                 Some((due, index)) if due <= now => self.move_out(index, true, now),
                 Some((due, _)) => return self.wake_at(due),
@@ -65,14 +63,14 @@ impl Link {
 
     fn promote(&mut self, now: Instant) {
         let Some(pool) = &self.pool else { return };
-        if let [only] = &mut self.streams[..] {
+        if let Some(only) = self.streams.wake_sole() {
             if only.speed.fast_rounds > 0 && pool.make_exclusive(&self.inbox) {
                 (only.speed, self.exclusive) = (Speed::default(), Some(Usage::new(now)));
-                only.ready.set();
+                only.is_due = true;
                 self.inbox.driver.wake();
             }
-        } else if let Some(index) = self.streams.iter().position(|it| it.speed.fast_rounds >= FAST_ROUNDS) {
-            let leaving = self.streams.iter().filter(|stream| stream.speed.is_leaving).count();
+        } else if let Some(index) = self.streams.position_awake(|stream| stream.speed.is_fast()) {
+            let leaving = self.streams.awake().filter(|stream| stream.speed.is_leaving).count();
             let speed = &mut self.streams[index].speed;
             *speed = Speed {
                 is_leaving: speed.is_leaving || leaving < pool.spare_exclusive(),
@@ -83,16 +81,15 @@ impl Link {
 
     /// Has the only publisher return to the others. If none of their links has room, this one takes newcomers again.
     pub(super) fn end_exclusive(&mut self, now: Instant) {
-        let (Some(pool), Some(_), [only]) = (&self.pool, &self.exclusive, &mut self.streams[..]) else {
-            return;
-        };
+        let (Some(pool), Some(_)) = (&self.pool, &self.exclusive) else { return };
+        let Some(only) = self.streams.wake_sole() else { return };
         // Newcomers would wait behind more than a window.
         let is_shared = only.publication.in_flight() <= LINK_WINDOW && pool.share_if_needed(&self.inbox, now);
         only.speed = Speed { is_leaving: !is_shared, ..Speed::default() };
         if is_shared {
             self.exclusive = None;
         }
-        only.ready.set();
+        only.is_due = true;
     }
 
     pub(super) fn move_out(&mut self, index: usize, to_own_link: bool, now: Instant) {

@@ -26,7 +26,7 @@ impl Link {
     /// Opens the streams that are due, in the order in which they became so.
     pub(super) fn open_streams(&mut self, now: Instant) {
         while self.reconnect.is_ready() {
-            let waiting = self.streams.iter().enumerate().filter_map(|(index, stream)| {
+            let waiting = self.streams.awake().enumerate().filter_map(|(index, stream)| {
                 let (at, is_probe) = (stream.open_at?, stream.is_refused && stream.is_metered);
                 Some((if is_probe { at.max(self.probes.next) } else { at }, at, index, is_probe))
             });
@@ -34,7 +34,7 @@ impl Link {
             if due > now {
                 return self.wake_at(due);
             }
-            let opening = self.streams.iter().filter(|stream| stream.publication.is_opening()).count();
+            let opening = self.streams.awake().filter(|stream| stream.publication.is_opening()).count();
             if opening >= MAX_OPENING
                 || !self.may_control(now)
                 || !self.reconnect.connection().is_some_and(|it| self.streams[index].open(it))
@@ -49,17 +49,17 @@ impl Link {
 
     /// Returns true if there is more to send at once.
     pub(super) fn take_turns(&mut self, now: Instant) -> bool {
-        let (count, mut round) = (self.streams.len(), std::mem::take(&mut self.round));
-        let order = (0..count).map(|index| (self.next_turn + index) % count);
-        round.extend(order.filter(|index| self.streams[*index].ready.take()));
+        let are_more_woken = self.streams.take_woken();
+        let mut round = std::mem::take(&mut self.round);
+        self.streams.take_due(&mut round);
         let mut turns = 0;
         while !round.is_empty() && turns < WORK_BUDGET {
             turns += round.len();
             round.retain(|index| self.take_turn(*index, now));
         }
-        let has_more = !round.is_empty();
+        let has_more = are_more_woken || !round.is_empty();
         for index in round.drain(..) {
-            self.streams[index].ready.set();
+            self.streams[index].is_due = true;
             self.end_turn(index, now);
         }
         self.round = round;
@@ -73,13 +73,13 @@ impl Link {
         match turn {
             Turn::Sent(bytes) => {
                 self.exclusive.iter_mut().for_each(|usage| usage.bytes += bytes as u64);
-                self.next_turn = index + 1;
+                self.streams.on_sent(index);
                 return true;
             }
             Turn::Idle => {}
             Turn::Blocked => stream.speed.on_blocked(stream.publication.in_flight(), now),
             // No frame of its own will tell that it may go on.
-            Turn::Held => stream.ready.set(),
+            Turn::Held => stream.is_due = true,
         }
         self.end_turn(index, now);
         false
@@ -87,7 +87,8 @@ impl Link {
 
     fn end_turn(&mut self, index: usize, now: Instant) {
         if !self.may_control(now) {
-            return self.streams[index].ready.set();
+            self.streams[index].is_due = true;
+            return;
         }
         self.streams[index].send_requests(&mut self.reconnect);
         self.streams[index].close(&mut self.reconnect);
@@ -99,7 +100,7 @@ impl Link {
             window: if is_leaving { 0 } else { LINK_WINDOW },
             may_note: self.may_control(now),
             // The node holds each one until it is complete.
-            may_be_large: !self.streams.iter().any(|stream| stream.publication.is_within_large()),
+            may_be_large: !self.streams.awake().any(|stream| stream.publication.is_within_large()),
         });
         let (is_paced, stream) = (self.streams.len() > 1, &mut self.streams[index]);
         let Some(connection) = self.reconnect.ready_connection() else { return Turn::Idle };

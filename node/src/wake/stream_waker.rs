@@ -4,31 +4,29 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Wake;
 
-use netchan_proto::wire::StreamId;
-
+use super::Mailbox;
 use crate::sync::AtomicBool;
-use crate::wake::Mailbox;
 
 /// Posts the id of a stream to a mailbox, which has each id at most once.
 #[derive(Debug)]
-pub(super) struct StreamWaker {
-    id: StreamId,
+pub(crate) struct StreamWaker<Id> {
+    id: Id,
     is_posted: AtomicBool,
-    woken: Arc<Mailbox<StreamId>>,
+    woken: Arc<Mailbox<Id>>,
 }
 
-impl StreamWaker {
-    pub(super) fn new(id: StreamId, woken: &Arc<Mailbox<StreamId>>) -> Arc<StreamWaker> {
+impl<Id> StreamWaker<Id> {
+    pub(crate) fn new(id: Id, woken: &Arc<Mailbox<Id>>) -> Arc<StreamWaker<Id>> {
         Arc::new(StreamWaker { id, is_posted: AtomicBool::new(false), woken: Arc::clone(woken) })
     }
 
     /// The id was taken from the mailbox. Call it before the stream looks for work.
-    pub(super) fn on_taken(&self) {
+    pub(crate) fn on_taken(&self) {
         self.is_posted.swap(false, Ordering::AcqRel);
     }
 }
 
-impl Wake for StreamWaker {
+impl<Id: Copy> Wake for StreamWaker<Id> {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -57,7 +55,7 @@ mod models {
         model(3, || {
             let (driver, work) = (Arc::new(DriverWaker::default()), Arc::new(AtomicUsize::new(0)));
             let woken = Arc::new(Mailbox::new(&driver));
-            let waker = StreamWaker::new(StreamId(1), &woken);
+            let waker = StreamWaker::new(1, &woken);
             let (waking, left) = (Arc::clone(&waker), Arc::clone(&work));
             thread::spawn(move || {
                 for _ in 0..2 {
