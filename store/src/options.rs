@@ -5,7 +5,9 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::{Clock, SystemClock};
+use netchan_proto::Timestamp;
+
+use crate::clock::{Clock, SystemClock, nanos};
 
 /// Which threads write and sync appended records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,13 @@ impl StoreOptions {
     pub fn min_free(&self, total: u64) -> u64 {
         let share = (total / 100).saturating_mul(self.min_free_percent.into());
         if self.min_free_percent <= DEFAULT_FREE_PERCENT { share.min(ENOUGH_FREE) } else { share }
+    }
+
+    /// The time until the next look at whether a log is idle. It is cut short by up to a tenth, so that the looks at many logs fall
+    /// together. Those that are closed then share the sync of their notes in the state log.
+    pub(crate) fn until_idle_look(&self, now: Timestamp) -> Duration {
+        let early = now.0.checked_rem_euclid(nanos(self.idle_after / 10)).unwrap_or(0);
+        self.idle_after.saturating_sub(Duration::from_nanos(early.unsigned_abs()))
     }
 }
 

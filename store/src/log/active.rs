@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
-use netchan_proto::{Durability, Offset, Timestamp};
+use netchan_proto::{Durability, Timestamp};
 
 use super::handle::LogCore;
 use super::segment::{self, NewHead};
@@ -18,8 +18,9 @@ use crate::{StoreError, WhenFull, reserve};
 
 /// The largest step of preallocation. Larger ones take long on fragmented volumes.
 const MAX_STEP: u64 = 8 << 20;
-/// A log that syncs each commit reserves nothing ahead while it has at most so many bytes. Releasing that would take another sync.
-const SMALL_LOG: u64 = 2 * PAGE;
+/// A log that syncs each commit is busy once it has written so many bytes since it was last idle. A few small commits in a row are common
+/// in a channel that is quiet for the rest of the minute.
+const BUSY_AFTER: u64 = 2 * PAGE;
 /// Preallocation ends at multiples of this.
 const PAGE: u64 = 4096;
 /// The largest commit that zeros are written ahead of. Larger ones need the disk's bandwidth more than a short sync.
@@ -133,9 +134,9 @@ impl Writer {
         Ok(has_removed)
     }
 
-    /// Opens the file and reserves disk space up to `end`, in growing steps. When the volume is nearly full, the log takes no more
-    /// records, but those in the queue are written as long as there is space. After this a write lacks nothing, so batches taken
-    /// from the queue need not be put back.
+    /// Opens the file and reserves disk space up to `end`, or for a busy log further, in growing steps. When the volume is nearly
+    /// full, the log takes no more records, but those in the queue are written as long as there is space. After this a write lacks
+    /// nothing, so batches taken from the queue need not be put back.
     pub(super) fn reserve(&mut self, log: &LogCore, end: u64) -> Result<(), WriteFailure> {
         if self.must_sync_dir {
             // A failed sync cannot be repeated. One that could not open the directory has not been tried.
@@ -150,7 +151,7 @@ impl Writer {
         if end <= self.allocated {
             return Ok(());
         }
-        let step = self.allocated.clamp(MIN_STEP, MAX_STEP);
+        let step = if self.is_busy() { self.allocated.clamp(MIN_STEP, MAX_STEP) } else { 0 };
         let least = end.next_multiple_of(PAGE);
         let mut target = (end + step).min(self.segment_limit().max(end)).next_multiple_of(PAGE);
         let retention = self.options.retention;
@@ -168,7 +169,7 @@ impl Writer {
         if let Some((limit, _)) = shortfall.filter(|(limit, _)| !goes_on(&retention, *limit)) {
             self.refuse_for_space(log, limit);
         }
-        if shortfall.is_none() && self.is_small(end) {
+        if shortfall.is_none() && !self.is_busy() {
             target = end;
         }
         let mut reserved = file.allocate(target);
@@ -192,16 +193,21 @@ impl Writer {
         Ok(())
     }
 
-    fn is_small(&self, end: u64) -> bool {
-        end <= SMALL_LOG && self.segment.base == Offset::ZERO && self.options.durability == Durability::Sync
+    /// Only a busy log reserves space ahead. Releasing that takes a sync, which would double the cost of a rare write.
+    fn is_busy(&self) -> bool {
+        match self.options.durability {
+            Durability::Sync => self.bytes_since_idle > BUSY_AFTER,
+            // Its commits do not wait for the disk, so a second one is a sign of many.
+            _ => self.bytes_since_idle > 0,
+        }
     }
 
-    /// As [`reserve`](Self::reserve), but a small log asks for nothing within the page that it has. Those calls would take most of a round's
-    /// time. The write may then lack space, so this is only for logs that would just wait for it.
+    /// As [`reserve`](Self::reserve), but a log that is not busy asks for nothing within the page that it has. Those calls would take most
+    /// of a round's time. The write may then lack space, so this is only for logs that would just wait for it.
     pub(super) fn reserve_in_round(&mut self, log: &LogCore, end: u64) -> Result<(), WriteFailure> {
         let retention = &self.options.retention;
         let may_wait = retention.ceiling.is_none() && retention.when_full != WhenFull::TrimOldest;
-        if may_wait && self.is_small(end) && end <= self.allocated.next_multiple_of(PAGE) {
+        if may_wait && !self.is_busy() && end <= self.allocated.next_multiple_of(PAGE) {
             self.allocated = self.allocated.max(end);
         }
         self.reserve(log, end)
@@ -214,8 +220,9 @@ impl Writer {
     pub(super) fn zeros_after<'a>(&mut self, len: u64) -> impl Iterator<Item = IoSlice<'a>> + use<'a> {
         let end = self.pos + len;
         let mut pages = 0;
-        // Not in a channel that has hardly any records, and not while space is short.
-        let is_worth_it = len <= MAX_SMALL_COMMIT && self.pos >= ZERO_PAGES * PAGE && self.stalled.is_none();
+        // Not before the log has shown that it will fill them, and not while space is short.
+        let is_worth_it =
+            len <= MAX_SMALL_COMMIT && self.bytes_since_idle >= ZERO_PAGES * PAGE && self.stalled.is_none();
         if is_worth_it && end > self.zeroed && self.options.durability == Durability::Sync {
             pages = ZERO_PAGES.min(self.allocated.min(self.segment_limit()).saturating_sub(end) / PAGE);
             self.zeroed = (end + pages * PAGE).next_multiple_of(PAGE);
@@ -258,7 +265,7 @@ impl Writer {
             log.sync_segment(&*file)
         });
         match released {
-            Ok(()) => self.allocated = self.pos,
+            Ok(()) => (self.allocated, self.zeroed) = (self.pos, 0),
             Err(failure) => {
                 tracing::warn!(channel = %log.name, error = %failure.source, "cannot release reserved disk space");
             }

@@ -337,6 +337,7 @@ impl Writer {
             self.pos += batch.bytes.len() as u64;
         }
         drop(index);
+        self.bytes_since_idle += len;
         self.written = end;
         self.last_time = last.header.last_time();
         self.unsynced_since.get_or_insert(now);

@@ -317,6 +317,7 @@ impl Writer {
                 self.fail(log, &failure, now);
             } else if is_idle {
                 self.release_reserved(log);
+                self.bytes_since_idle = 0;
             }
         }
         self.file = None;

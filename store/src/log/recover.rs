@@ -501,6 +501,7 @@ impl Recovery<'_> {
             pos: end.at.pos,
             allocated: size.unwrap_or(end.at.pos).max(end.at.pos),
             zeroed: 0,
+            bytes_since_idle: 0,
             file: Some(file),
             durable,
             ticket: Ticket::default(),
@@ -575,7 +576,7 @@ impl Recovery<'_> {
             return log;
         }
         if !is_state_log {
-            self.env.committer.set_deadline(&log.name, now, self.env.options.idle_after);
+            self.env.committer.set_deadline(&log.name, now, self.env.options.until_idle_look(now));
         }
         log.see_clock(now);
         {

@@ -45,6 +45,8 @@ pub(super) struct Writer {
     pub(super) allocated: u64,
     /// The end of the zeros that were written to the reserved space.
     pub(super) zeroed: u64,
+    /// The bytes that were written since the log was opened, or last evicted as idle.
+    pub(super) bytes_since_idle: u64,
 
     /// The end of the records on the disk. In safe mode they count as durable when the bucket has confirmed `ticket`.
     pub(super) durable: Offset,

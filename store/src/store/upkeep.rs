@@ -116,7 +116,8 @@ impl Store {
         let options = &self.0.env.options;
         let Ok(mut silent) = self.0.silent_patterns.try_lock() else { return };
         let (looked, graces) = &mut *silent;
-        if looked.elapsed(&*options.clock) < options.idle_after {
+        // The looks at a log may be a little less than `idle_after` apart.
+        if looked.elapsed(&*options.clock) < options.idle_after / 2 {
             return;
         }
         *looked = Reading::new(&*options.clock);
@@ -128,12 +129,13 @@ impl Store {
     /// Returns the time until the channel's next deadline.
     fn maintain(&self, slot: &mut Slot, now: Timestamp) -> Option<Duration> {
         let idle_after = self.0.env.options.idle_after;
+        let next_look = Some(self.0.env.options.until_idle_look(now));
         let retry = Some(idle_after.saturating_mul(RETRY_FACTOR));
         match &slot.log {
-            Some(_) if std::mem::take(&mut slot.was_used) => return Some(idle_after),
+            Some(_) if std::mem::take(&mut slot.was_used) => return next_look,
             // One without a handle does not wait for a sweep: a burst of new channels would keep twice as many logs open.
             Some(log) if log.0.is_cached() && (is_shared(log) || log.0.unwritten_for() < idle_after / 2) => {
-                return Some(idle_after);
+                return next_look;
             }
             Some(_) => {}
             None if slot.is_placeholder => {

@@ -61,6 +61,57 @@ fn an_idle_log_has_no_file_open_and_no_room_reserved() {
     }
 }
 
+fn file_len(disk: &SimDisk, log: &Log) -> usize {
+    disk.contents(&segment(log, 0)).unwrap().len()
+}
+
+/// Returns a log that was busy, and has rested since.
+fn once_busy(disk: &SimDisk, store: &Store, channel: &str) -> Log {
+    let log = store.create_or_open(&name(channel), &LogOptions::default()).unwrap();
+    for _ in 0..10 {
+        append(&log, &"x".repeat(10_000));
+        log.sync().unwrap();
+    }
+    let busy = file_len(disk, &log);
+    rest(store);
+    assert!(file_len(disk, &log) < busy, "a busy log reserves space ahead");
+    log
+}
+
+#[test]
+fn a_rare_write_reserves_only_its_own_bytes_and_takes_one_sync() {
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    let log = once_busy(&disk, &store, "a");
+    for _ in 0..100 {
+        let (before, syncs) = (file_len(&disk, &log), disk.syncs());
+        append(&log, "a record");
+        commit(&store);
+        let after = file_len(&disk, &log);
+        assert!(after < before + 200, "{} bytes for one record", after - before);
+        rest(&store);
+        assert_eq!((file_len(&disk, &log), disk.syncs() - syncs, disk.open_files()), (after, 1, 0));
+    }
+}
+
+#[test]
+fn a_rare_write_to_a_full_disk_is_not_acknowledged_before_there_is_space() {
+    // Many logs share a round of the journal.
+    for count in [1, 20] {
+        let disk = SimDisk::new(1);
+        let store = open(&disk);
+        let logs: Vec<_> = (0..count).map(|number| once_busy(&disk, &store, &format!("c{number}"))).collect();
+        let durable = logs[0].durable();
+        disk.set_full(true);
+        logs.iter().for_each(|log| _ = append(log, "a record"));
+        rest(&store);
+        assert!(logs.iter().all(|log| (log.written(), log.durable()) == (durable, durable)));
+        disk.set_full(false);
+        rest(&store);
+        assert!(logs.iter().all(|log| log.durable() == durable.plus(1)));
+    }
+}
+
 #[test]
 fn a_log_that_rested_goes_on_in_its_epoch_with_its_waiters_claims_and_producers() {
     let disk = SimDisk::new(2);

@@ -103,6 +103,23 @@ fn an_idle_log_closes_and_goes_on_without_a_sync_or_a_new_epoch() {
     assert_eq!(texts(&log), (0..=300).map(|round| round.to_string()).collect::<Vec<_>>());
 }
 
+#[test]
+fn logs_that_fall_idle_one_after_another_share_the_syncs_of_their_notes() {
+    let scene = Scene::new();
+    let tick = || {
+        scene.clocks.passed.fetch_add(SECOND / 100, Ordering::Relaxed);
+        scene.store.run_commits(scene.clocks.now());
+    };
+    for channel in 0..300 {
+        scene.send(&format!("c{channel}"), "a record");
+        tick();
+    }
+    let syncs = scene.disk.syncs();
+    (0..6000).for_each(|_| tick());
+    assert!((0..300).all(|channel| !scene.is_open(&format!("c{channel}"))));
+    assert!(scene.disk.syncs() - syncs < 10, "{} syncs", scene.disk.syncs() - syncs);
+}
+
 // NC-DSK-140
 #[test]
 fn a_closed_log_keeps_the_settings_that_were_changed_while_it_was_open() {
