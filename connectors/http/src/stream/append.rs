@@ -253,10 +253,9 @@ impl Append {
                 sequencer.store(&[], None, Some(stored)).await?;
             }
         }
-        // A request without new records has not counted as a use of the channel yet.
-        let end = match next.filter(|_| !stored.closes) {
-            Some(next) => channel.peek_position(state.log, next).await?,
-            None => end(channel, state, next).await?,
+        let end = match stored.closes {
+            true => end(channel, state, next).await?,
+            false => end_of_stored(channel, state, next).await?,
         };
         let response = empty(status)
             .with(NEXT_OFFSET, StreamOffset(end))
@@ -363,7 +362,7 @@ async fn store_plain(
         let writer = channel.writer(&state.writers, notes::plain()).await?;
         (None, writer.store(records, if_next, None).await?)
     };
-    let end = end(channel, state, next).await?;
+    let end = end_of_stored(channel, state, next).await?;
     // Otherwise the acknowledgement was lost, and the last records may be another sender's.
     if next.is_some() {
         note_valid(state, records.len(), end);
@@ -385,6 +384,14 @@ async fn send(sender: &Sender, records: &[RecordRef<'_>]) -> Result<Offset, Erro
         sender.append(records.iter().copied()).await?.next
     };
     next.ok_or_else(|| Error::new(ErrorKind::Busy, "the records are stored, but their offsets are not known"))
+}
+
+/// As [`end`], where `next` follows new records. Those have counted as a use of the channel, so no receiver has to.
+async fn end_of_stored(channel: &Channel, state: &State, next: Option<Offset>) -> Result<Position, Error> {
+    match next {
+        Some(next) => channel.peek_position(state.log, next).await,
+        None => end(channel, state, None).await,
+    }
 }
 
 /// The position at `next`, or else at the channel's end.
