@@ -158,7 +158,10 @@ impl Ledger {
             ErrorKind::Unreachable | ErrorKind::Busy if error.to_string().contains("is short of memory") => {
                 let is_slow =
                     self.affected(heard, |cause| who.route().is_slowed_by(cause) || *cause == Cause::Frozen);
-                first_excuse([("excuse: a slow disk or link fills a node's memory", is_slow)])
+                first_excuse([
+                    ("excuse: a slow disk or link fills a node's memory", is_slow),
+                    ("excuse: a full volume fills a node's memory", was_volume_full),
+                ])
             }
             ErrorKind::Unreachable | ErrorKind::Busy => self.excuse_unreachable(who),
             ErrorKind::Closed => {
