@@ -197,8 +197,8 @@ impl Writer {
     fn is_busy(&self) -> bool {
         match self.options.durability {
             Durability::Sync => self.bytes_since_idle > BUSY_AFTER,
-            // Its commits do not wait for the disk, so a second one is a sign of many.
-            _ => self.bytes_since_idle > 0,
+            // With reserved space, a sender writes its record itself, and need not wake a thread.
+            _ => true,
         }
     }
 

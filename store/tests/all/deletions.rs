@@ -158,14 +158,15 @@ fn many_cursors_do_not_make_the_list_large() {
 fn a_deletion_is_listed_although_the_state_log_cannot_be_opened_again() {
     let disk = SimDisk::new(1);
     let clock = HandClock::default();
-    let store = open_at(&disk, &clock);
+    let hooked = Arc::new(HookedDisk::new(disk.clone()));
+    let store = Store::open(Arc::<HookedDisk>::clone(&hooked), options(&clock)).unwrap();
     fill_three(&store, "a/1");
     disk.fail_sync(1);
     store.state().put(b"key", b"lost").unwrap_err();
-    // No descriptor is left for opening the state log, and the deletion needs none.
-    disk.set_max_open_files(0);
+    hooked.refuse_opening(Some("state/"));
     store.delete(&name("a/1")).unwrap();
-    disk.set_max_open_files(usize::MAX);
+    store.state().put(b"key", b"refused").unwrap_err();
+    hooked.refuse_opening(None);
     assert_eq!(page(&store, "a/*", Some(Deletions::BEGINNING)).deletions.len(), 1);
     store.state().put(b"key", b"kept").unwrap();
     disk.lose_all();

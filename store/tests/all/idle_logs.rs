@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use crate::rig::{HandClock, append, commit, name, open, options, segment, small, texts};
+use crate::rig::{HandClock, HookedDisk, append, commit, name, open, options, segment, small, texts};
 use netchan_proto::{AsRecord, Durability, Epoch, Offset, ProducerId, Timestamp};
 use netchan_store::disk::{Disk, Open, SimDisk};
 use netchan_store::{AppendError, Log, LogError, LogOptions, Store, StoreOptions, TailRead, Watermark};
@@ -81,16 +81,23 @@ fn once_busy(disk: &SimDisk, store: &Store, channel: &str) -> Log {
 #[test]
 fn a_rare_write_reserves_only_its_own_bytes_and_takes_one_sync() {
     let disk = SimDisk::new(1);
-    let store = open(&disk);
+    let syncs = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&syncs);
+    // The state log is left out, since all logs that fall idle together share its sync.
+    let count =
+        move |path: &str| _ = counter.fetch_add(usize::from(!path.starts_with("state/")), Ordering::Relaxed);
+    let hooked = HookedDisk::new(disk.clone()).before_each_sync(count);
+    let store = Store::open(Arc::new(hooked), options(&HandClock::default())).unwrap();
     let log = once_busy(&disk, &store, "a");
     for _ in 0..100 {
-        let (before, syncs) = (file_len(&disk, &log), disk.syncs());
+        let before = file_len(&disk, &log);
+        syncs.store(0, Ordering::Relaxed);
         append(&log, "a record");
         commit(&store);
         let after = file_len(&disk, &log);
         assert!(after < before + 200, "{} bytes for one record", after - before);
         rest(&store);
-        assert_eq!((file_len(&disk, &log), disk.syncs() - syncs, disk.open_files()), (after, 1, 0));
+        assert_eq!((file_len(&disk, &log), syncs.load(Ordering::Relaxed), disk.open_files()), (after, 1, 0));
     }
 }
 

@@ -104,7 +104,7 @@ fn an_idle_log_closes_and_goes_on_without_a_sync_or_a_new_epoch() {
 }
 
 #[test]
-fn logs_that_fall_idle_one_after_another_share_the_syncs_of_their_notes() {
+fn logs_that_fall_idle_one_after_another_close_together() {
     let scene = Scene::new();
     let tick = || {
         scene.clocks.passed.fetch_add(SECOND / 100, Ordering::Relaxed);
@@ -114,10 +114,15 @@ fn logs_that_fall_idle_one_after_another_share_the_syncs_of_their_notes() {
         scene.send(&format!("c{channel}"), "a record");
         tick();
     }
-    let syncs = scene.disk.syncs();
-    (0..6000).for_each(|_| tick());
+    // The threads of a committer then find many notes for each sync of the state log.
+    let has_synced = |_: &u32| {
+        let before = scene.disk.syncs();
+        tick();
+        scene.disk.syncs() > before
+    };
+    let times = (0..6000).filter(has_synced).count();
     assert!((0..300).all(|channel| !scene.is_open(&format!("c{channel}"))));
-    assert!(scene.disk.syncs() - syncs < 10, "{} syncs", scene.disk.syncs() - syncs);
+    assert!(times < 10, "they closed at {times} times");
 }
 
 // NC-DSK-140

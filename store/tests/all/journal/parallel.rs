@@ -52,13 +52,15 @@ fn fill(store: &Store, len: usize) {
     let create = |index| store.create_or_open(&name(&format!("c{index}")), &LogOptions::default()).unwrap();
     let logs: Vec<_> = (0..CHANNELS).map(create).collect();
     logs.iter().for_each(|log| _ = append(log, &"x".repeat(len)));
-    logs.iter().for_each(|log| durable(log, Offset(1)));
+    logs.iter().for_each(|log| durable(log, log.queued()));
 }
 
 #[test]
 fn a_stop_closes_many_logs_at_a_time() {
     let meeting = Arc::default();
     let store = open(&SimDisk::new(1), &meeting);
+    // The second record finds each log busy. So it reserves space, which the stop releases with a sync.
+    fill(&store, 9000);
     fill(&store, 9000);
     meeting.must_happen_in(|| store.close());
 }

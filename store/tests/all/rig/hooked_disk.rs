@@ -16,6 +16,7 @@ pub(crate) struct HookedDisk {
     hook: Mutex<Option<(String, Hook)>>,
     bad_byte: Option<(&'static str, u64)>,
     is_shared: bool,
+    refused: Mutex<Option<&'static str>>,
     on_open_for_writing: Mutex<Option<Hook>>,
     before_each_sync: Option<EachSync>,
     on_sync: Arc<Mutex<Option<Hook>>>,
@@ -30,6 +31,7 @@ impl HookedDisk {
             hook: Mutex::default(),
             bad_byte: None,
             is_shared: false,
+            refused: Mutex::default(),
             on_open_for_writing: Mutex::default(),
             before_each_sync: None,
             on_sync: Arc::default(),
@@ -56,6 +58,11 @@ impl HookedDisk {
     /// Lets it happen once, before the next file is opened whose path ends like that. An error of it is the opening's.
     pub(crate) fn on_open(&self, suffix: &str, hook: impl FnOnce() -> Result<()> + Send + 'static) {
         *self.hook.lock().unwrap() = Some((suffix.to_owned(), Box::new(hook)));
+    }
+
+    /// Has the opening of each file fail whose path begins like that.
+    pub(crate) fn refuse_opening(&self, prefix: Option<&'static str>) {
+        *self.refused.lock().unwrap() = prefix;
     }
 
     /// Lets it happen once, before an existing file is next opened for writing.
@@ -111,6 +118,9 @@ impl Disk for HookedDisk {
         self.disk.list(path)
     }
     fn open(&self, path: &str, how: Open) -> Result<Arc<dyn DiskFile>> {
+        if self.refused.lock().unwrap().is_some_and(|prefix| path.starts_with(prefix)) {
+            return Err(std::io::Error::other("the test refuses this file"));
+        }
         let is_it = |(suffix, _): &mut (String, Hook)| how == Open::Read && path.ends_with(&**suffix);
         let hook = self.hook.lock().unwrap().take_if(is_it);
         hook.map_or(Ok(()), |(_, hook)| hook())?;
