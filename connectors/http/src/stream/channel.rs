@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use hyper::StatusCode;
 use netchan::keys::LookupBuilder;
 use netchan::{
-    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Note, Offset, Position,
-    ProducerId, Receiver, ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
+    ChannelName, Description, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Note, Offset,
+    Position, ProducerId, Receiver, ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
 };
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore};
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::disk::Disk;
 use super::headers::MediaType;
 use super::key::Lookups;
-use super::notes::{self, Config, Expiry};
+use super::notes::{self, Config, Expiry, Progress};
 use super::valid_json::ValidJson;
 use super::writer::{Producer, Writer, Writers};
 use crate::lock::lock;
@@ -91,6 +91,14 @@ pub(super) struct LogEnd {
     pub(super) id: LogId,
     pub(super) next: Offset,
     pub(super) sealed: bool,
+}
+
+/// What the node has of a channel.
+struct Stored {
+    info: LogEnd,
+    described: Description,
+    creator: Note,
+    sequencer: Result<Note, Error>,
 }
 
 impl Channel {
@@ -211,28 +219,51 @@ impl Channel {
 
     /// Brings the state up to date.
     pub(super) async fn load(&self, _alone: &RwLockWriteGuard<'_, ()>) -> Result<Found, Error> {
-        let mut info = self.ask_end().await.inspect_err(|error| {
-            lock(&self.state)
-                .take_if(|_| matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Partitioned { .. }));
-        })?;
-        let known = lock(&self.state).clone();
-        let state =
-            match known.filter(|state| state.log == info.id && !state.is_stale.load(Ordering::Relaxed)) {
-                Some(state) => state,
-                None => Arc::new(Box::pin(self.read_state(&mut info)).await?),
-            };
-        *lock(&self.state) = Some(Arc::clone(&state));
-        Ok(Found { state, info })
+        let forget_if_gone = |error: &Error| {
+            if matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Partitioned { .. }) {
+                lock(&self.state).take();
+            }
+        };
+        if let Some(state) = self.cached() {
+            let info = self.ask_end().await.inspect_err(forget_if_gone)?;
+            if info.id == state.log {
+                return Ok(Found { state, info });
+            }
+        }
+        let stored = Box::pin(self.read_stored()).await.inspect_err(forget_if_gone)?;
+        let found = Box::pin(self.restore(stored)).await?;
+        *lock(&self.state) = Some(Arc::clone(&found.state));
+        Ok(found)
     }
 
-    /// Reads the notes. If one says that the channel was to be sealed after its records, it does that.
-    async fn read_state(&self, info: &mut LogEnd) -> Result<State, Error> {
-        let described = self.node.settings(&self.target).await?;
-        let stored = Config::decode(&self.producer(notes::creator()).await?.1)?;
-        let writers = Writers::new(Arc::clone(&self.kept_writers));
-        let sequenced = match self.writer(&writers, notes::sequencer()).await {
+    async fn read_stored(&self) -> Result<Stored, Error> {
+        let Some(gateway) = self.node.gateway() else {
+            let info = self.ask_end().await?;
+            let described = self.node.settings(&self.target).await?;
+            let creator = self.producer(notes::creator()).await?.1;
+            let sequencer = self.producer(notes::sequencer()).await.map(|(_, note)| note);
+            return Ok(Stored { info, described, creator, sequencer });
+        };
+        // One job does all of it. In a channel that is rarely written, each change of thread costs as much as the write.
+        let name = self.name.clone();
+        let read = move || {
+            let (LogInfo { id, next, sealed, .. }, described) = gateway.describe(&name)?;
+            let creator = gateway.producer(name.clone(), notes::creator())?.1;
+            let sequencer = gateway.producer(name, notes::sequencer()).map(|(_, note)| note);
+            Ok(Stored { info: LogEnd { id, next, sealed }, described, creator, sequencer })
+        };
+        self.disk.writes.run(read).await?
+    }
+
+    /// Makes the state from the notes. If one says that the channel was to be sealed after its records, it does that.
+    async fn restore(
+        &self,
+        Stored { mut info, described, creator, sequencer }: Stored,
+    ) -> Result<Found, Error> {
+        let stored = Config::decode(&creator)?;
+        let sequenced = match sequencer {
             Err(error) if error.kind() == ErrorKind::Forgotten => None,
-            writer => writer?.last,
+            note => Progress::decode(&note?)?,
         };
         if !info.sealed
             && (stored.as_ref().is_some_and(|config| config.closes)
@@ -246,7 +277,7 @@ impl Channel {
         let config = stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false });
         self.apply_expiry(config.expiry, &described.settings).await?;
         let options = described.settings.apply_to(&LogOptions::default());
-        Ok(State {
+        let state = State {
             log: info.id,
             config,
             is_blank,
@@ -254,13 +285,14 @@ impl Channel {
             is_unsealable: options.unsealable,
             is_latest: options.retention.is_latest(),
             partitions: options.partitions.map_or(0, |count| count.get()),
-            writers,
+            writers: Writers::new(Arc::clone(&self.kept_writers)),
             lookups: Lookups::new(Arc::clone(&self.kept_writers)),
             sender: Mutex::default(),
             obstacle: Mutex::default(),
             valid_json: Mutex::default(),
             is_stale: AtomicBool::new(is_blank),
-        })
+        };
+        Ok(Found { state: Arc::new(state), info })
     }
 
     /// Returns the expiry that holds now. It is not cached, since a native program can change it at any time.

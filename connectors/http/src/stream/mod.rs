@@ -166,6 +166,9 @@ impl Streams {
 }
 
 async fn store(append: Append, channel: Arc<Channel>, payload: Payload) -> Result<Response, Refusal> {
+    if append.is_cancel_safe() {
+        return in_time(Box::pin(append.run(&channel, &payload))).await;
+    }
     match in_time(append.try_plain(&channel, &payload)).await? {
         Some(response) => Ok(response),
         None => to_the_end(async move { append.run(&channel, &payload).await }).await,

@@ -6,12 +6,14 @@
 mod producer;
 mod reader;
 
-use netchan_proto::{ChannelName, LogId, Offset, Position};
+use netchan_proto::wire::Description;
+use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Position};
 use netchan_store::{Log, Store};
 
 pub use self::producer::{Checkpoint, LogProducer, NoteWrite, store_notes};
 pub use self::reader::{DiskRead, LogReader, Next, Scanned};
 use crate::core::node::NodeCore;
+use crate::error::Error;
 
 /// A node that served its own logs when this was made.
 #[derive(Clone, Debug)]
@@ -36,6 +38,11 @@ impl Gateway {
         // In this order, a seal comes with the final end.
         let is_sealed = log.is_sealed();
         Some((log.visible(), is_sealed))
+    }
+
+    /// The state and the settings of a channel. Blocks.
+    pub fn describe(&self, name: &ChannelName) -> Result<(LogInfo, Description), Error> {
+        Ok((self.0.info(name)?, self.0.describe(name)?))
     }
 
     /// The position at an offset, if that log is open. Unlike opening a receiver, it is no use of the channel.
