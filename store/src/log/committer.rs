@@ -5,7 +5,7 @@
 //! takes them all. While many logs have small commits, one thread takes them together in [rounds](super::rounds).
 //!
 //! The pool grows while logs are queued and no thread is free. One busy log needs a thread or two; a thousand logs get as many
-//! concurrent syncs as there are threads. The pool does not shrink: a waiting thread costs a few pages of memory.
+//! concurrent syncs as there are threads. A thread that has long had no work ends, since an allocator keeps memory for each.
 //!
 //! A commit without a sync waits for a processor and not for the disk. Only a few threads make such commits at a time: more would
 //! take the processors from the senders, and then find one record in each log.
@@ -26,6 +26,8 @@ use crate::sync::{Builder, Condvar, JoinHandle, Mutex, MutexGuard, locked};
 
 /// A thread checks its timers at least this often, in case the clock jumped.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The pool does not shrink below this: one thread for upkeep, which can take long, and one for commits.
+const KEPT_THREADS: usize = 2;
 /// The shortest time between two sweeps of the cache.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 /// Nanoseconds that the clock must go back before timers are run for it.
@@ -526,6 +528,8 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
 
     fn start_thread(self: &Arc<Self>) -> std::io::Result<()> {
         let mut threads = locked(&self.threads);
+        #[cfg(not(loom))]
+        threads.retain(|thread| !thread.is_finished());
         let committer = Arc::clone(self);
         let name = format!("netchan-commit-{}", threads.len());
         threads.push(Builder::new().name(name).spawn(move || committer.run())?);
@@ -552,10 +556,13 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
     }
 
     fn run(self: &Arc<Self>) {
+        let mut worked_at = self.clock.now();
         let mut queue = locked(&self.queue);
         loop {
             let now = self.clock.now();
+            worked_at = worked_at.min(now); // the clock may have been set back
             if let Some(work) = queue.take(now) {
+                worked_at = now;
                 self.call_next(queue, now);
                 self.work_on(work, now);
                 queue = locked(&self.queue);
@@ -564,8 +571,16 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
             if queue.is_stopping {
                 return;
             }
+            let is_spare = queue.waiting_threads > 0 && queue.started_threads > KEPT_THREADS;
+            if is_spare && now.since(worked_at) >= self.sweep_interval.max(MAX_WAIT) {
+                queue.started_threads -= 1;
+                queue.spare_threads += 1;
+                // This may be the only thread that was told of the next timer.
+                return self.notify(queue);
+            }
             queue.waiting_threads += 1;
-            queue = match queue.due() {
+            let looks_again = is_spare.then(|| now.plus_nanos(nanos(MAX_WAIT)));
+            queue = match queue.due().or(looks_again) {
                 None => self.work.wait(queue).unwrap_or_else(PoisonError::into_inner),
                 Some(due) => {
                     let nanos = due.0.saturating_sub(now.0);

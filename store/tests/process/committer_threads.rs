@@ -1,4 +1,4 @@
-//! The committer starts as many threads as there is work for, up to the number that was asked for.
+//! The committer starts as many threads as there is work for, up to the number that was asked for, and ends them afterwards.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -70,5 +70,36 @@ fn while_one_sync_hangs_another_log_is_committed_by_another_thread_and_there_are
     assert_eq!(threads(), 2);
     drop(go_c);
     durable(&c, Offset(2));
+    store.close();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn threads_without_work_end_and_are_started_again() {
+    let _alone = alone();
+    let slow =
+        HookedDisk::new(SimDisk::new(1)).before_each_sync(|_| std::thread::sleep(Duration::from_millis(5)));
+    let options = StoreOptions {
+        commit: Commit::Threads(NonZeroUsize::new(6).unwrap()),
+        min_free_percent: 0,
+        idle_after: Duration::from_millis(500),
+        ..StoreOptions::default()
+    };
+    let disk = Arc::new(slow);
+    let store = Store::open(Arc::clone(&disk) as Arc<dyn Disk>, options).unwrap();
+    store.disable_journal();
+    let create = |index| store.create_or_open(&name(&format!("c{index}")), &small(Durability::Sync)).unwrap();
+    let logs: Vec<_> = (0..12).map(create).collect();
+    for _ in 0..2 {
+        while threads() < 6 {
+            logs.iter().for_each(|log| _ = append(log, "x"));
+            logs.iter().for_each(|log| durable(log, log.queued()));
+        }
+        // The threads that stay still sweep.
+        while threads() > 2 || disk.disk.open_files() > 0 {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        assert_eq!(threads(), 2);
+    }
     store.close();
 }
