@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `args` | the command line: flags, their values, help |
 //! | `open_nodes` | the nodes of this run, which are closed at its end |
-//! | `exit`, `stop`, `limits` | exit codes; Ctrl-C and SIGTERM; limits of files |
+//! | `exit`, `stop`, `allocator`, `limits` | exit codes; Ctrl-C and SIGTERM; memory; limits of files |
 //! | `secret_args` | tokens on the command line, hidden from other users |
 //! | `terminal` | status lines, logs, progress bars, tables, and what is safe to show |
 //! | `input` | stdin or a file as records |
@@ -30,6 +30,7 @@ use crate::terminal::hints;
 use crate::terminal::log::{self, Filter};
 use crate::terminal::status::{self, Status};
 
+mod allocator;
 mod args;
 mod commands;
 mod connect;
@@ -46,15 +47,11 @@ mod settings;
 mod stop;
 mod terminal;
 
-/// A request makes some twenty small allocations, and other threads free many of them. The allocators of glibc and musl are slow at
-/// that, and glibc's also keeps the large blocks that a hostile peer has made a node allocate.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Threads that may block at a time: in disk reads for peers and for this process, and in a read of stdin.
 const MAX_BLOCKING_THREADS: usize = 16;
 
 fn main() -> ExitCode {
+    allocator::configure();
     let words: Vec<_> = std::env::args_os().collect();
     if commands::work::guard::run_if_started(&words) {
         return ExitCode::SUCCESS;

@@ -11,8 +11,11 @@
 //! | `lines` | a connection for protocols of lines |
 //! | `conditions` | the head of a report |
 //! | `spread` | medians and ratios over rounds |
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
+#[cfg(feature = "mimalloc")]
+#[path = "../../../cli/src/allocator.rs"]
+mod allocator;
 #[cfg(feature = "http")]
 mod awaited;
 mod conditions;
@@ -28,11 +31,6 @@ mod tls;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-
-/// As in the program `netchan`.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Compare netchan with other systems. For state by key, see `keys --help`, and for awaited writes `awaited --help`
 #[derive(Parser)]
@@ -77,6 +75,8 @@ enum Command {
 }
 
 fn main() -> Result<()> {
+    #[cfg(feature = "mimalloc")]
+    allocator::configure();
     let Arguments { command, streams, list_servers } = Arguments::parse();
     process::raise_file_limit()?;
     match command {
