@@ -8,7 +8,7 @@ use super::Campaign;
 
 /// These few have all crossings between them, and all roles.
 pub(super) static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--keys", [1, 15, 23, 57, 71, 72, 73, 92], outcome));
+    LazyLock::new(|| Campaign::of("--keys", [26, 34, 49, 172, 214], outcome));
 
 #[test]
 fn answers_equal_scans_and_no_value_is_lost_or_comes_back() {
