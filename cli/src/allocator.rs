@@ -17,8 +17,8 @@ mod with_glibc {
 
     use mimalloc::MiMalloc;
 
-    /// Blocks of at least this many bytes come from glibc. For each size above it, mimalloc would give each thread 512 KiB or more.
-    const LARGE: usize = 10 << 10;
+    /// Blocks of at least this many bytes come from glibc. With a lower limit, remote senders to many channels lose a fifth of their rate.
+    const LARGE: usize = 64 << 10;
     /// It unmaps blocks of this size when they are freed. That is more than a connection reads at once: those buffers come and go too often.
     const MAPPED: i32 = 384 << 10;
     /// The free memory that its heap keeps. By default it would shrink at 128 KiB, thousands of times a second.
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn a_block_keeps_its_bytes_when_it_grows_large_and_shrinks_again() {
         let mut bytes: Vec<u8> = (0..=255).collect();
-        for capacity in [(10 << 10) - 1, 10 << 10, 1 << 20] {
+        for capacity in [(64 << 10) - 1, 64 << 10, 1 << 20] {
             bytes.reserve_exact(capacity - bytes.len());
             assert!(bytes.iter().copied().eq(0..=255));
         }
