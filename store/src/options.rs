@@ -13,7 +13,7 @@ use crate::clock::{Clock, SystemClock, nanos};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Commit {
-    /// A pool of up to this many threads, which grows while more logs wait than threads are free. One thread at a time commits a
+    /// A pool of up to this many threads, which grows while more logs wait than threads are free, and shrinks afterwards. One thread at a time commits a
     /// log; several threads overlap the syncs of several logs. Commits without a sync use one thread for two processors at most.
     Threads(NonZeroUsize),
     /// None: [`Store::run_commits`](crate::Store::run_commits) or [`Store::poll_commits`](crate::Store::poll_commits) does it in the
