@@ -341,6 +341,11 @@ impl Ledger {
         self.logs.iter().find_map(describe).or_else(|| self.unstored())
     }
 
+    /// The log of a record in a view.
+    pub(in crate::life) fn log_at(&self, place: usize) -> LogId {
+        self.logs[self.places[place].log].id
+    }
+
     /// Describes a difference between a projection's view and the channels that exist.
     pub(in crate::life) fn wrong_view(&self, flow: Flow, view: &View) -> Option<String> {
         if !flow.has_pattern() || !self.plan.readings[&flow].reports_deletions {

@@ -205,7 +205,12 @@ impl Run {
             (ErrorKind::Deleted, Some(channel)) => drop(view.remove(channel)),
             (ErrorKind::MissedDeletions, _) => {
                 let channels = self.node.channels(self.target(flow.source().pattern())).await?;
-                view.retain(|name, _| channels.iter().any(|channel| channel.name == *name));
+                // A name may have been used again since.
+                let ledger = self.life.ledger();
+                let exists =
+                    |place: &usize| channels.iter().any(|channel| channel.id == ledger.log_at(*place));
+                view.values_mut().for_each(|places| places.retain(exists));
+                view.retain(|_, places| !places.is_empty());
             }
             _ => {}
         }
