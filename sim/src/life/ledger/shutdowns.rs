@@ -78,7 +78,8 @@ impl Ledger {
             channel: sender.channel.as_str(),
             opened: sender.opened,
             sent,
-            waits_since: shutdown.began,
+            // A one-off sender may have given up while it waited for its first connection.
+            waits_since: if shutdown.is_one_off { sender.opened } else { shutdown.began },
             creates: sender.creates,
         };
         self.excuse_delivery(shutdown, &delivery)
