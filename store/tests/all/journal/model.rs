@@ -247,7 +247,9 @@ impl World<'_> {
         for (index, told) in self.told.iter().enumerate() {
             let listed = store.list(None, channel(index).as_str(), 1).pop();
             match store.open_existing(&channel(index)) {
-                // A read-only disk cannot finish the creation of a channel.
+                // A read-only disk cannot finish the creation of a channel. That may follow a deletion which reported a failure.
+                Err(StoreError::Io { action: "creating a segment in", .. })
+                    if disk.is_read_only() && told.may_be_deleted => {}
                 Err(_) if disk.is_read_only() && told.sent.is_empty() => {}
                 log => {
                     let log = log.unwrap();
