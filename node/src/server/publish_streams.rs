@@ -14,7 +14,7 @@ use super::publish_stream::PublishStream;
 use super::shared::{Shared, Step};
 use crate::wake::{DriverWaker, Mailbox, StreamWaker};
 
-/// What the connection has to know of a stream between its turns.
+/// A stream's deadline and buffered bytes, cached between its turns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Summary {
     deadline: Option<Instant>,
@@ -90,7 +90,7 @@ impl PublishStreams {
         self.totals.held
     }
 
-    /// Whether all that they hold are parts of batches whose rest has yet to come.
+    /// Returns true if the streams buffer nothing but incomplete batches.
     pub(super) fn all_await_input(&self) -> bool {
         self.totals.working == 0
     }

@@ -1,4 +1,4 @@
-//! What idle channels cost a node: their streams beside a busy one, a rare write to each, and the memory that stays after a load.
+//! Measures the overhead of idle channels: idle streams beside a busy one, rare writes, and resident memory after a load.
 
 use std::fs::File;
 use std::num::NonZero;

@@ -1,4 +1,4 @@
-//! What a record costs: processor time, and the work of the disk that has the temporary directory.
+//! Resource usage per record: processor time, and I/O on the disk of the temporary directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -93,7 +93,7 @@ pub(super) struct LogEnd {
     pub(super) sealed: bool,
 }
 
-/// What the node has of a channel.
+/// A channel's stored end, settings and notes, from which its [`State`] is restored.
 struct Stored {
     info: LogEnd,
     described: Description,

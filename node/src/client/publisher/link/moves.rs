@@ -81,7 +81,10 @@ impl Link {
 
     /// Has the only publisher return to the others. If none of their links has room, this one takes newcomers again.
     pub(super) fn end_exclusive(&mut self, now: Instant) {
-        let (Some(pool), Some(_)) = (&self.pool, &self.exclusive) else { return };
+        if self.exclusive.is_none() {
+            return;
+        }
+        let Some(pool) = &self.pool else { return };
         let Some(only) = self.streams.wake_sole() else { return };
         // Newcomers would wait behind more than a window.
         let is_shared = only.publication.in_flight() <= LINK_WINDOW && pool.share_if_needed(&self.inbox, now);
