@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use netchan_proto::{LogId, Timestamp};
+use netchan_proto::{LogId, Offset, Timestamp};
 
 use self::entries::Entries;
 pub(crate) use self::entries::Entry;
@@ -159,11 +159,23 @@ impl Journal {
     /// Makes sure that reading the log's segments finds all its entries. Recovery would take a missing one for the end of the log.
     /// Nothing else may be written to the log meanwhile.
     pub(crate) fn restore(&self, log: LogId) -> Result<(), StoreError> {
-        let entries = {
-            let pending = locked(&self.pending);
-            [pending.earlier.of(log), pending.current.of(log)].concat()
-        };
-        entries::restore(&*self.disk, log, &entries, &self.suspects)
+        entries::restore(&*self.disk, log, &self.entries_of(log), &self.suspects)
+    }
+
+    /// Returns the file from which readers get a segment. That of a suspect log may lack acknowledged records, for good if the disk has
+    /// become read-only. They would be reported as damaged, and readers would go on without them.
+    pub(crate) fn readable(&self, log: LogId, segment: Offset, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        if !self.suspects.contains(log) {
+            return file;
+        }
+        let mut entries = self.entries_of(log);
+        entries.retain(|entry| entry.segment == segment);
+        overlay::patched(file, log, &entries)
+    }
+
+    fn entries_of(&self, log: LogId) -> Vec<Entry> {
+        let pending = locked(&self.pending);
+        [pending.earlier.of(log), pending.current.of(log)].concat()
     }
 
     /// Syncs a segment for its log. Fails also if a checkpoint was told of a failure instead.

@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use netchan_proto::LogId;
 use netchan_proto::bucket::FileName;
 
 use super::entries::{Entries, Entry, by_segment, compare};
@@ -32,8 +33,7 @@ impl<D: Deref<Target: Disk> + Send + Sync> Disk for Overlay<D> {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.open(path, how)?;
         let Some((name, entries)) = self.entries_of(path) else { return Ok(file) };
-        let entries = compare(&*file, name.log, entries).valid.to_vec();
-        Ok(Arc::new(Patched { file, entries }))
+        Ok(patched(file, name.log, entries))
     }
 
     fn size(&self, path: &str) -> io::Result<u64> {
@@ -87,6 +87,12 @@ impl<D: Deref<Target: Disk> + Send + Sync> Disk for Overlay<D> {
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
         self.disk.try_lock(path)
     }
+}
+
+/// Returns a file that reads as if the segment had these entries.
+pub(super) fn patched(file: Arc<dyn DiskFile>, log: LogId, entries: &[Entry]) -> Arc<dyn DiskFile> {
+    let entries = compare(&*file, log, entries).valid.to_vec();
+    Arc::new(Patched { file, entries })
 }
 
 /// A segment with its entries.

@@ -40,7 +40,7 @@ impl LogCore {
     pub(crate) fn restore_entries(&self) -> Result<(), StoreError> {
         let mut writer = locked(&self.writer);
         self.env.journal.restore(self.id)?;
-        // A reader may have come while the file lacked them. The log would report them as damaged until it is opened again.
+        // A reader may have missed them before the log was suspect. The log would report them as damaged until it is opened again.
         let segments = locked(&self.state).segments.clone();
         if !writer.is_stopped && segments.iter().any(|segment| segment.index().has_damage()) {
             writer.poison(

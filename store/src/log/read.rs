@@ -156,7 +156,7 @@ impl LogCore {
                     self.keep_open(segment);
                     self.enter_cache();
                 }
-                Ok(file)
+                Ok(self.env.journal.readable(self.id, segment.base, file))
             }
             Err(error) => Err(self.read_error(segment, error)),
         }

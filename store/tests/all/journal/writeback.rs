@@ -89,19 +89,36 @@ fn a_log_acknowledges_nothing_after_a_failure_that_only_a_checkpoint_was_told() 
     assert_eq!(records(&busy.disk, "c0"), ["one", "refused", "last"]);
 }
 
-// NC-JRN-017
-#[test]
-fn records_that_a_reader_has_missed_are_read_once_they_are_restored() {
+/// A store with one record in each channel. The system has failed to write them, and has forgotten that of the first.
+fn forgotten() -> Busy {
     let busy = Busy::new();
     busy.write(10, "one");
     // The logs drop their newest records from memory.
     busy.wait(11);
     busy.wait(11);
     busy.disk.lose_writeback();
+    busy.disk.open(&segment(&busy.logs[0], 0), Open::Read).unwrap().drop_cached(0..u64::MAX);
+    busy
+}
+
+// NC-JRN-019
+#[test]
+fn a_suspect_log_is_read_with_its_entries_although_they_cannot_be_written() {
+    let busy = forgotten();
     busy.wait(11);
+    busy.disk.set_read_only(true);
+    busy.disk.open(&segment(&busy.logs[0], 0), Open::Read).unwrap().drop_cached(0..u64::MAX);
+    busy.wait(11);
+    assert_eq!(texts(&busy.logs[0]), ["one"]);
+}
+
+// NC-JRN-017
+#[test]
+fn records_that_a_reader_has_missed_are_read_once_they_are_restored() {
+    let busy = forgotten();
     let log = &busy.logs[0];
-    busy.disk.open(&segment(log, 0), Open::Read).unwrap().drop_cached(0..u64::MAX);
     assert!(matches!(log.read(Offset(0), 1000), Err(LogError::Damaged { .. })));
+    busy.wait(11);
     busy.wait(11);
     assert_eq!(texts(&busy.store.open_existing(log.name()).unwrap().unwrap()), ["one"]);
 }
