@@ -11,9 +11,11 @@ use super::log_clock::LogClock;
 use crate::AppendError;
 use crate::clock::Clock;
 
-/// Records appended to the open batch between two readings of the clock. The records of a partition are ordered with those of the
-/// others by time, so that each needs its own.
+/// Records of a burst between two readings of the clock. The records of a partition are ordered with those of the others by time, so
+/// that each needs its own.
 const RECORDS_PER_CLOCK: u32 = 32;
+/// Readings of the clock without a pause that make a burst.
+const BURST: u8 = 32;
 /// Nanoseconds without a record that count as a pause: about the time to write a record and have it read.
 const PAUSE: i64 = 50_000;
 /// Records after a pause that their sender may write itself. More are a stream.
@@ -44,6 +46,8 @@ pub(super) struct BatchQueue {
     /// Records until the clock is read again, and from one reading to the next.
     clock_left: u32,
     records_per_clock: u32,
+    /// Readings of the clock since the last pause. Stops at 255.
+    readings: u8,
     /// Records appended to an empty queue since the last pause. Stops at 255.
     since_pause: u8,
 }
@@ -68,6 +72,7 @@ impl BatchQueue {
             times,
             clock_left: 0,
             records_per_clock: if is_partition { 1 } else { RECORDS_PER_CLOCK },
+            readings: 0,
             since_pause: 0,
         }
     }
@@ -121,8 +126,7 @@ impl BatchQueue {
         clock: &dyn Clock,
     ) {
         let time = if self.clock_left == 0 || self.open.is_none() {
-            self.clock_left = self.records_per_clock;
-            self.times.read(clock)
+            self.read_clock(clock)
         } else {
             self.times.tick()
         };
@@ -142,6 +146,16 @@ impl BatchQueue {
         if let Some((_, sequence)) = from {
             self.open_sequence = sequence.saturating_add(1);
         }
+    }
+
+    /// Returns the time of the next record. Only a burst saves readings: behind a slow disk, a batch stays open for seconds.
+    fn read_clock(&mut self, clock: &dyn Clock) -> Timestamp {
+        let before = self.times.newest();
+        let time = self.times.read(clock);
+        let has_paused = time >= before.plus_nanos(PAUSE);
+        self.readings = if has_paused { 0 } else { self.readings.saturating_add(1) };
+        self.clock_left = if self.readings >= BURST { self.records_per_clock } else { 1 };
+        time
     }
 
     /// Takes the records out of `batch`, and adds them as one batch that begins at `offset`.

@@ -6,7 +6,7 @@ use crate::rig::*;
 use netchan_proto::batch::{Batch, BatchBuilder, Stamp};
 use netchan_proto::{AsRecord, Durability, Epoch, NewRecord, Offset, ProducerId, Timestamp};
 use netchan_store::disk::{Disk, SimDisk};
-use netchan_store::{AppendError, Log, LogOptions, Store, StoreOptions, TailRead};
+use netchan_store::{AppendError, Clock, Log, LogOptions, Store, StoreOptions, TailRead};
 
 /// A batch of one record as `producer` publishes it.
 pub(crate) fn published(producer: ProducerId, sequence: u64, text: &str) -> Batch {
@@ -94,24 +94,21 @@ fn what_is_queued_goes_into_one_batch_as_far_as_it_is_from_one_producer() {
 }
 
 #[test]
-fn the_clock_is_looked_at_once_in_thirty_two_records_of_a_batch() {
+fn the_clock_is_looked_at_once_in_thirty_two_records_of_a_burst() {
     let (disk, clock) = (SimDisk::new(1), HandClock::default());
     let store = with(&disk, &clock, 1 << 20);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     let later = 1_000_000_000;
     for n in 0..70 {
         append(&log, "x");
-        if n == 0 {
-            clock.set(later);
-        }
         if n == 40 {
-            clock.set(2 * later);
+            clock.set(later);
         }
     }
     commit(&store);
     let (records, _) = read_from(&log, Offset(0), 1 << 20);
     let times: Vec<i64> = records.iter().map(|record| record.timestamp.0 / later).collect();
-    assert_eq!(times, [[0; 32], [1; 32]].concat().into_iter().chain([2; 6]).collect::<Vec<_>>());
+    assert_eq!(times, [&[0; 64][..], &[1; 6]].concat());
 }
 
 #[test]
@@ -254,5 +251,26 @@ fn small_commits_in_a_long_segment_survive_a_power_cut_at_any_moment() {
         let found = texts(&store.create_or_open(&name("a"), &LogOptions::default()).unwrap());
         assert!((durable.0..=durable.0 + 1).contains(&(found.len() as u64)), "cut {cut}");
         assert!(found.iter().enumerate().all(|(n, found)| *found == text(n)), "cut {cut}");
+    }
+}
+
+#[test]
+fn records_that_wait_for_one_commit_each_have_the_time_of_their_append() {
+    let (disk, clock) = (SimDisk::new(1), HandClock::default());
+    let store = with(&disk, &clock, 1 << 20);
+    let log = store.create_or_open(&name("a"), &LogOptions::default()).unwrap();
+    let millisecond = 1_000_000;
+    let start = clock.now().0;
+    let moments: Vec<_> = (1..=100).map(|step| start + step * millisecond).collect();
+    for moment in &moments {
+        clock.set(*moment);
+        append(&log, "temperature");
+        append(&log, "humidity");
+    }
+    log.sync().unwrap();
+    let (records, _) = read_from(&log, Offset::ZERO, 1 << 20);
+    assert_eq!(records.len(), 2 * moments.len());
+    for (pair, moment) in records.chunks(2).zip(moments) {
+        assert!(pair.iter().all(|record| (moment..moment + millisecond).contains(&record.timestamp.0)));
     }
 }

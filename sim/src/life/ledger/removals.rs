@@ -127,12 +127,8 @@ impl Ledger {
             let is_close = |earlier: usize| later.time.since(self.places[earlier].time) < SECOND;
             later.time <= later.clock && later.previous.is_some_and(is_close)
         };
-        // A record that joins others in the queue may get the nanosecond after theirs (docs/storage.md).
-        let has_waited = |later: &&Place| {
-            later.previous.is_some_and(|earlier| later.time == self.places[earlier].time.plus_nanos(1))
-        };
         let oldest = std::iter::successors(Some(place), |place| Some(&self.places[place.previous?]))
-            .find(|it| !hides_change(it) && !has_waited(it));
+            .find(|it| !hides_change(it));
         now().since(self.sent[oldest.unwrap_or(place).id].at)
     }
 
