@@ -126,10 +126,11 @@ impl Producer {
 impl Writer for Producer {
     async fn write(&mut self, channel: usize) -> Result<()> {
         let channel = self.own_channel(channel);
-        let (id, epoch, sequence) = (self.index, self.epoch, self.sequences[channel]);
+        let Producer { index, epoch, .. } = self;
+        let sequence = self.sequences[channel];
         self.sequences[channel] += 1;
         let headers =
-            &format!("Producer-Id: w{id}\r\nProducer-Epoch: {epoch}\r\nProducer-Seq: {sequence}\r\n");
+            &format!("Producer-Id: w{index}\r\nProducer-Epoch: {epoch}\r\nProducer-Seq: {sequence}\r\n");
         self.http.post(Post { channel, headers, status: "HTTP/1.1 200" }).await
     }
 }
