@@ -1,10 +1,15 @@
 //! The receiver of one channel, the projection of a pattern, guests that never return, and latecomers that want only new records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_node::{ChannelPositions, Error, ErrorKind, PatternBuilder, PatternReceiver, ReceiverBuilder};
+use netchan_node::{
+    ChannelPositions, Error, ErrorKind, Event, PatternBuilder, PatternReceiver, ReceiverBuilder,
+};
 use netchan_proto::{Position, Record, Start};
 
 use super::{GIVE_UP, Outcome, hub};
@@ -258,8 +263,27 @@ impl Run {
         self.life.wait_for_input().await;
         let opened = now();
         let builder = self.node.receiver_of(self.target(Family::Rooms.pattern())).from(Start::Latest);
-        let mut receiver = builder.report_deletions().open().await?;
+        let builder = options! { self.life, builder;
+            report_deletions() if chance(50);
+        };
+        let mut opening = pin!(builder.open());
+        let mut early = None;
+        // A room that is listed may have another log by the time at which its stream is opened.
+        if self.life.plan.reuses_names && chance(30) {
+            early = poll_times(random(|rng| 1 + rng.index(8)), opening.as_mut()).await;
+            self.replace_a_room().await?;
+        }
+        let mut receiver = match early {
+            Some(receiver) => receiver?,
+            None => opening.await?,
+        };
         let mut knew = now();
+        // It knew the channels before the deletion of one that it has joined.
+        while let Some(Some(event)) = poll_times(1, pin!(poll_fn(|cx| receiver.poll_event(cx)))).await {
+            if let Event::Joined { log, .. } = event {
+                knew = knew.min(self.life.ledger().gone_at(log).unwrap_or(knew));
+            }
+        }
         let mut begun = BTreeSet::new();
         while let Some(next) = timeout(SECOND, receiver.recv()).await {
             let (log, offset) = match next {
@@ -294,6 +318,18 @@ fn apply(map: &mut BTreeMap<Bytes, Bytes>, record: Record) {
     } else {
         map.insert(key, record.payload);
     }
+}
+
+/// Polls a future at most so many times, and returns its result if it has one by then.
+async fn poll_times<F: Future>(mut times: usize, mut future: Pin<&mut F>) -> Option<F::Output> {
+    poll_fn(|cx| {
+        times -= 1;
+        match future.as_mut().poll(cx) {
+            Poll::Pending if times == 0 => Poll::Ready(None),
+            polled => polled.map(Some),
+        }
+    })
+    .await
 }
 
 /// Waits for the next record, but only for a while if there is news to commit.

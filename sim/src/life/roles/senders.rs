@@ -123,6 +123,18 @@ impl Run {
         }
     }
 
+    /// Deletes a room of the hub, and fills a new one with its name.
+    pub(super) async fn replace_a_room(&self) -> Outcome {
+        let prefix = "rooms/";
+        let rooms = self.node.channels(self.target(prefix)).await?;
+        if rooms.is_empty() {
+            return Ok(());
+        }
+        let name = &rooms[random(|rng| rng.index(rooms.len()))].name;
+        self.delete(name).await?;
+        self.fill_room(prefix, name.to_string()).await
+    }
+
     async fn fill_room(&self, prefix: &'static str, room: String) -> Outcome {
         // The device's directory is not shared, so no second process can send there.
         if self.program != Program::Device && chance(15) {
