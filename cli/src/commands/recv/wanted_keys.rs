@@ -24,6 +24,8 @@ pub(super) struct WantedKeys {
     /// A gap has come, after which the missing keys may lie beyond the receiver's end.
     is_end_too_early: bool,
     overtaken: u32,
+    /// No record has come since the last gap, and the receiver was not opened again.
+    is_in_gap: bool,
 }
 
 #[derive(Default)]
@@ -60,6 +62,7 @@ impl WantedKeys {
 
     /// Returns true if this record, which is `at` this position, is to be written.
     pub(super) fn takes(&mut self, channel: &ChannelName, at: Position, record: &BorrowedRecord<'_>) -> bool {
+        self.is_in_gap = false;
         let log = self.logs.entry(at.log).or_default();
         let was_found = log.offsets.remove(&at.offset).is_some();
         let was_missing = record.key().is_some_and(|key| log.missing.remove(key));
@@ -81,7 +84,11 @@ impl WantedKeys {
         let lost: Vec<_> = log.offsets.range(gap).map(|(_, key)| key.clone()).collect();
         let has_only_keys = lost.iter().all(Option::is_some);
         log.missing.extend(lost.into_iter().flatten());
-        self.overtaken += u32::from(!log.missing.is_empty());
+        // While the output pauses, each cleaned segment brings a gap of its own. That says nothing about the receiver's speed.
+        if !self.is_in_gap && !log.missing.is_empty() {
+            self.overtaken += 1;
+        }
+        self.is_in_gap = true;
         // One that follows may have missed the deletion of a key that it has written.
         let bridges = has_only_keys && self.until.is_none() && self.overtaken <= MAX_OVERTAKEN;
         self.is_end_too_early = bridges;
@@ -90,6 +97,36 @@ impl WantedKeys {
 
     /// Returns true once if the receiver has to be opened again at its end.
     pub(super) fn take_read_on(&mut self) -> bool {
+        self.is_in_gap = false;
         std::mem::take(&mut self.is_end_too_early) && self.logs.values().any(|log| !log.missing.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use netchan::Epoch;
+
+    use super::*;
+
+    const LOG: LogId = LogId([1; 16]);
+
+    fn wanting_a_key() -> WantedKeys {
+        let mut wanted = WantedKeys::new(None, true);
+        wanted.add(Position { log: LOG, epoch: Epoch(1), offset: Offset(0) }, Some(b"key".to_vec()));
+        wanted
+    }
+
+    #[test]
+    fn gaps_in_a_row_count_as_one() {
+        let mut wanted = wanting_a_key();
+        assert!((0..100).all(|at| wanted.bridges(LOG, Offset(at)..Offset(at + 1))));
+        assert!(wanted.take_read_on());
+    }
+
+    #[test]
+    fn a_receiver_that_begins_with_a_gap_five_times_gives_up() {
+        let mut wanted = wanting_a_key();
+        let reads_on = |at: &u64| wanted.bridges(LOG, Offset(*at)..Offset(at + 1)) && wanted.take_read_on();
+        assert_eq!((0..100).take_while(reads_on).count(), 4);
     }
 }
