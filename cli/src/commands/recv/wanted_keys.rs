@@ -10,7 +10,7 @@ use std::ops::Range;
 use netchan::{BorrowedRecord, ChannelName, ChannelPositions, LogId, Offset, Position};
 use netchan_proto::batch::known_headers::Effect;
 
-/// So many times in a row may the cleaning overtake the receiver before it has found any of the missing keys.
+/// So many times in a row may the cleaning go through the whole log before the receiver has found any of the missing keys.
 const MAX_OVERTAKEN: u32 = 4;
 /// The keys of a log whose moves are left out. Those of further keys are written.
 const MAX_WRITTEN: usize = 1_000_000;
@@ -24,8 +24,6 @@ pub(super) struct WantedKeys {
     /// A gap has come, after which the missing keys may lie beyond the receiver's end.
     is_end_too_early: bool,
     overtaken: u32,
-    /// No record has come since the last gap, and the receiver was not opened again.
-    is_in_gap: bool,
 }
 
 #[derive(Default)]
@@ -34,6 +32,8 @@ struct OfLog {
     offsets: BTreeMap<Offset, Option<Vec<u8>>>,
     /// The keys whose records were in a gap.
     missing: BTreeSet<Vec<u8>>,
+    /// The missing keys come again before this offset, unless the cleaning gets there first.
+    end_of_pass: Offset,
     /// The values that were written since the last gap, by the hashes of their keys.
     written: HashMap<u64, u64>,
 }
@@ -62,7 +62,6 @@ impl WantedKeys {
 
     /// Returns true if this record, which is `at` this position, is to be written.
     pub(super) fn takes(&mut self, channel: &ChannelName, at: Position, record: &BorrowedRecord<'_>) -> bool {
-        self.is_in_gap = false;
         let log = self.logs.entry(at.log).or_default();
         let was_found = log.offsets.remove(&at.offset).is_some();
         let was_missing = record.key().is_some_and(|key| log.missing.remove(key));
@@ -76,19 +75,19 @@ impl WantedKeys {
         (was_found || is_later) && (!self.is_per_key || log.is_news(record))
     }
 
-    /// Notes a gap in a map. Returns true if that loses nothing, since the values of the wanted keys come again.
-    pub(super) fn bridges(&mut self, log: LogId, gap: Range<Offset>) -> bool {
+    /// Notes a gap in a map, whose values all come again before `end_of_pass`. Returns true if no wanted key is lost by it.
+    pub(super) fn bridges(&mut self, log: LogId, gap: Range<Offset>, end_of_pass: Offset) -> bool {
         let log = self.logs.entry(log).or_default();
         // The reader of the output finds the deleted keys by those that come again.
         log.written.clear();
-        let lost: Vec<_> = log.offsets.range(gap).map(|(_, key)| key.clone()).collect();
+        let lost: Vec<_> = log.offsets.range(gap.clone()).map(|(_, key)| key.clone()).collect();
         let has_only_keys = lost.iter().all(Option::is_some);
         log.missing.extend(lost.into_iter().flatten());
-        // While the output pauses, each cleaned segment brings a gap of its own. That says nothing about the receiver's speed.
-        if !self.is_in_gap && !log.missing.is_empty() {
+        // Each cleaned segment may bring a gap of its own, and most of those hide only replaced values.
+        if !log.missing.is_empty() && gap.end >= log.end_of_pass {
             self.overtaken += 1;
+            log.end_of_pass = end_of_pass;
         }
-        self.is_in_gap = true;
         // One that follows may have missed the deletion of a key that it has written.
         let bridges = has_only_keys && self.until.is_none() && self.overtaken <= MAX_OVERTAKEN;
         self.is_end_too_early = bridges;
@@ -97,7 +96,6 @@ impl WantedKeys {
 
     /// Returns true once if the receiver has to be opened again at its end.
     pub(super) fn take_read_on(&mut self) -> bool {
-        self.is_in_gap = false;
         std::mem::take(&mut self.is_end_too_early) && self.logs.values().any(|log| !log.missing.is_empty())
     }
 }
@@ -117,16 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn gaps_in_a_row_count_as_one() {
+    fn any_number_of_gaps_within_one_pass_is_bridged() {
         let mut wanted = wanting_a_key();
-        assert!((0..100).all(|at| wanted.bridges(LOG, Offset(at)..Offset(at + 1))));
+        assert!((0..100).all(|at| wanted.bridges(LOG, Offset(at)..Offset(at + 1), Offset(1000))));
         assert!(wanted.take_read_on());
     }
 
     #[test]
-    fn a_receiver_that_begins_with_a_gap_five_times_gives_up() {
+    fn a_receiver_that_misses_four_whole_passes_gives_up() {
         let mut wanted = wanting_a_key();
-        let reads_on = |at: &u64| wanted.bridges(LOG, Offset(*at)..Offset(at + 1)) && wanted.take_read_on();
-        assert_eq!((0..100).take_while(reads_on).count(), 4);
+        let bridges = |at: &u64| wanted.bridges(LOG, Offset(*at)..Offset(at + 1), Offset(at + 11));
+        assert_eq!((0..100).take_while(bridges).count(), 40);
     }
 }

@@ -250,9 +250,9 @@ impl<'a> Receiving<'a> {
         else {
             return false;
         };
-        let is_cleaning = with_losses(args).end_of_pass(node, gap).await.is_some();
-        let bridges = is_cleaning && self.wanted_keys().is_some_and(|wanted| wanted.bridges(log, from..to));
-        if is_cleaning && !bridges {
+        let Some(end) = with_losses(args).end_of_pass(node, gap).await else { return false };
+        let bridges = self.wanted_keys().is_some_and(|wanted| wanted.bridges(log, from..to, end));
+        if !bridges {
             self.status.warn("the cleaning has overtaken this command, so it may have missed deletions; the values that are left follow");
         }
         bridges
