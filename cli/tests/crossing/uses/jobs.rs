@@ -197,7 +197,9 @@ fn beside_vanished_client(world: &mut World) -> Outcome {
     let later = new_jobs(world);
     world.send(&later)?;
     let others = world.model.records.iter().filter(|job| job.key != taken.key && job.value.is_some()).count();
-    let ran = world.must(&format!("PATIENCE=10 soon has runs {others}"));
+    // A hundred jobs take long on a busy machine, so the limit is for each next one.
+    let ran =
+        world.must(&format!("(for n in $(seq {others}); do PATIENCE=10 soon has runs $n || exit; done)"));
     world.must("kill $worker; wait $worker; true")?;
     ran.map(drop)
 }
