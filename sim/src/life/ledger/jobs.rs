@@ -48,7 +48,9 @@ impl Ledger {
             self.judge(excuse, || format!("the {state} job #{id} runs again without a fault"));
         }
         if attempt <= earlier.attempt {
-            self.judge(self.excuse_attempt(&earlier), || format!("#{id} runs twice as attempt {attempt}"));
+            self.judge(self.excuse_attempt(&earlier, attempt), || {
+                format!("#{id} runs twice as attempt {attempt}")
+            });
         }
     }
 
@@ -142,12 +144,15 @@ impl Ledger {
         run.program.machine() != HUB && absences.windows(2).any(is_missed)
     }
 
-    /// The attempt is a fencing token, but a job that a stop has interrupted runs again with the same one (docs/workers.md).
-    fn excuse_attempt(&self, run: &JobRun) -> Excuse {
+    /// The attempt is a fencing token, but a job that a stop has interrupted runs again with the same one. A machine that was
+    /// frozen may still begin an older one, which the token is there to refuse (docs/workers.md).
+    fn excuse_attempt(&self, run: &JobRun, attempt: u32) -> Excuse {
         // A worker that does not follow stops by itself, and may have fetched later jobs by then.
         let is_visit = !self.plan.readings[&Flow::Jobs].follows;
         let was_stopped = self.happened(run.began, now(), |cause| *cause == Cause::Stopping(run.program));
+        let was_frozen = self.happened(before_recovery(now()), now(), |cause| *cause == Cause::Frozen);
         first_excuse([
+            ("excuse: a frozen worker begins an older attempt", was_frozen && attempt < run.attempt),
             ("excuse: a stop costs no attempt", was_stopped || (is_visit && run.end == End::Failed)),
             ("excuse: a restore takes attempts back", self.is_undone(HUB, before_recovery(run.began), now())),
         ])
