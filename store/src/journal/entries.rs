@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use netchan_proto::batch::{BatchHeader, HEADER_LEN};
@@ -18,8 +19,9 @@ use crate::{StoreError, parallel};
 /// A batch, and its place in its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The first offset of the segment.
+    /// The first offset of the segment, which names its file.
     pub(crate) segment: Offset,
+    /// The byte of the segment at which the batch begins.
     pub(crate) pos: u64,
     pub(crate) batch: Bytes,
 }
@@ -54,32 +56,89 @@ impl Entries {
         }
     }
 
-    pub(super) fn append(&mut self, later: Entries) {
+    fn append(&mut self, later: Entries) {
         if self.is_empty() {
             *self = later;
-        } else {
-            later.0.into_iter().for_each(|(log, entries)| self.0.entry(log).or_default().extend(entries));
+            return;
+        }
+        for (log, entries) in later.0 {
+            self.0.entry(log).or_default().extend(entries);
         }
     }
 
     pub(super) fn sort(&mut self) {
-        self.0.values_mut().for_each(|entries| entries.sort_by_key(|entry| (entry.segment, entry.pos)));
+        for entries in self.0.values_mut() {
+            entries.sort_by_key(|entry| (entry.segment, entry.pos));
+        }
     }
 
-    /// Calls `write` with the entries of each log, in so many threads. The error has those of the logs for which that has failed.
+    /// Calls `write` with the entries of each log, in so many threads. One log that fails does not keep the others from being written.
     pub(super) fn write_back(
         &self,
         threads: usize,
         write: impl Fn(LogId, &[Entry]) -> Result<(), StoreError> + Sync,
-    ) -> Result<(), (Entries, StoreError)> {
+    ) -> Result<(), Unwritten> {
         let logs: Vec<_> = self.0.iter().collect();
-        let results = parallel::map(threads, &logs, |(log, entries)| write(**log, entries).err());
-        let (mut left, mut first) = (Entries::default(), None);
-        for ((log, entries), error) in logs.into_iter().zip(results).filter(|(_, error)| error.is_some()) {
-            left.0.insert(*log, entries.clone());
-            first = first.or(error);
+        let results = parallel::map(threads, &logs, |(log, entries)| write(**log, entries));
+        let mut unwritten = None;
+        for ((log, entries), result) in logs.into_iter().zip(results) {
+            if let Err(error) = result {
+                let unwritten = unwritten.get_or_insert(Unwritten { entries: Entries::default(), error });
+                unwritten.entries.0.insert(*log, entries.clone());
+            }
         }
-        first.map_or(Ok(()), |error| Err((left, error)))
+        unwritten.map_or(Ok(()), Err)
+    }
+}
+
+/// The entries of the logs that could not be written back, and the first error.
+pub(super) struct Unwritten {
+    pub(super) entries: Entries,
+    pub(super) error: StoreError,
+}
+
+/// The entries that may be nowhere else on the disk. They are kept in memory, so that a running store never reads its journal.
+pub(super) struct Pending {
+    /// Those of the file that takes rounds.
+    current: Entries,
+    /// Those that the next checkpoint writes.
+    pub(super) earlier: Arc<Entries>,
+}
+
+impl Pending {
+    pub(super) fn with_earlier(earlier: Entries) -> Pending {
+        Pending { current: Entries::default(), earlier: Arc::new(earlier) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.current.is_empty() && self.earlier.is_empty()
+    }
+
+    pub(super) fn has(&self, log: LogId) -> bool {
+        !self.current.of(log).is_empty() || !self.earlier.of(log).is_empty()
+    }
+
+    /// A copy of the log's entries, in the order of their places.
+    pub(super) fn of(&self, log: LogId) -> Vec<Entry> {
+        [self.earlier.of(log), self.current.of(log)].concat()
+    }
+
+    pub(super) fn add(&mut self, entries: Vec<(LogId, Entry)>) {
+        self.current.extend(entries);
+    }
+
+    /// Returns true if each of these entries lies after all pending ones of its log.
+    pub(super) fn precedes(&self, entries: &[(LogId, Entry)]) -> bool {
+        entries.iter().all(|(log, entry)| {
+            let last = self.current.of(*log).last().or(self.earlier.of(*log).last());
+            last.is_none_or(|last| (last.segment, last.end()) <= (entry.segment, entry.pos))
+        })
+    }
+
+    /// Leaves all entries to the next checkpoint.
+    pub(super) fn close_current(&mut self) {
+        let current = std::mem::take(&mut self.current);
+        Arc::make_mut(&mut self.earlier).append(current);
     }
 }
 
@@ -98,30 +157,37 @@ pub(super) struct Compared<'a> {
     /// All of them, unless the segment has another batch in the place of one. That and the later ones are then out of date: an earlier
     /// release has continued the log without them.
     pub(super) valid: &'a [Entry],
+    /// The segment shows the bytes of all valid entries.
     is_complete: bool,
 }
 
 pub(super) fn compare<'a>(file: &dyn DiskFile, log: LogId, entries: &'a [Entry]) -> Compared<'a> {
-    let (mut count, mut is_complete) = (0, true);
+    let mut valid = 0;
+    let mut is_complete = true;
     for run in runs(entries) {
-        // Writing a sector that cannot be read mends it.
         let len = run.iter().map(|entry| entry.batch.len()).sum();
+        // Bytes that cannot be read count as missing, because writing such a sector mends it.
         let bytes = read_exactly(file, run[0].pos, len).unwrap_or_default();
-        let mut rest = &bytes[..];
+        let mut found = &bytes[..];
         for entry in run {
-            if !rest.starts_with(&entry.batch) {
-                let header =
-                    rest.first_chunk::<HEADER_LEN>().filter(|found| !entry.batch.starts_with(*found));
-                if header.is_some_and(|header| BatchHeader::decode(header, &log.0).is_ok()) {
-                    return Compared { valid: &entries[..count], is_complete };
+            if !found.starts_with(&entry.batch) {
+                if has_other_batch(found, log, entry) {
+                    return Compared { valid: &entries[..valid], is_complete };
                 }
                 is_complete = false;
             }
-            rest = rest.get(entry.batch.len()..).unwrap_or_default();
-            count += 1;
+            found = found.get(entry.batch.len()..).unwrap_or_default();
+            valid += 1;
         }
     }
     Compared { valid: entries, is_complete }
+}
+
+/// Returns true if the bytes `found` in the entry's place begin with the intact header of another batch. A power cut leaves either the
+/// entry's own header there, or none.
+fn has_other_batch(found: &[u8], log: LogId, entry: &Entry) -> bool {
+    let Some(header) = found.first_chunk::<HEADER_LEN>() else { return false };
+    !entry.batch.starts_with(header) && BatchHeader::decode(header, &log.0).is_ok()
 }
 
 fn write(file: &dyn DiskFile, entries: &[Entry]) -> io::Result<()> {
@@ -131,24 +197,33 @@ fn write(file: &dyn DiskFile, entries: &[Entry]) -> io::Result<()> {
     })
 }
 
-/// Runs `change` on a segment, and returns false if that is missing. It is never created: it was removed with its records.
+#[derive(PartialEq, Eq)]
+enum Segment {
+    Changed,
+    /// Retention or a deletion has removed it with its records.
+    Missing,
+}
+
+/// Runs `change` on a segment. A missing one is never created, since that would bring removed records back.
 fn change_segment(
     disk: &dyn Disk,
     name: FileName,
     change: impl Fn(&dyn DiskFile) -> io::Result<()>,
-) -> Result<bool, StoreError> {
-    // A deletion that has failed may still be undone.
-    for path in [name.to_string(), format!("{}{TRASH}/{}", name.dir(), name.kind)] {
+) -> Result<Segment, StoreError> {
+    // A deletion first renames the log's directory. If that could not be synced, a power cut may undo it, and the records count again.
+    let in_trash = format!("{}{TRASH}/{}", name.dir(), name.kind);
+    for path in [name.to_string(), in_trash] {
         let changed = disk.open(&path, Open::Write).and_then(|file| change(&*file));
-        if if_found(changed).map_err(failed("writing records of the commit journal to", &path))?.is_some() {
-            return Ok(true);
+        let changed = if_found(changed).map_err(failed("writing records of the commit journal to", &path))?;
+        if changed.is_some() {
+            return Ok(Segment::Changed);
         }
     }
-    Ok(false)
+    Ok(Segment::Missing)
 }
 
-/// Writes the entries that a log's segments lack, and does not make them durable. A full disk may refuse to replace bytes, so the others
-/// are left alone. A suspect log is reloaded first. Nobody else may write to the log meanwhile.
+/// Makes the entries readable in a log's segments. They need not be durable there, since the journal keeps them until its checkpoint.
+/// Nobody else may write to the log meanwhile.
 pub(super) fn restore(
     disk: &dyn Disk,
     log: LogId,
@@ -160,12 +235,17 @@ pub(super) fn restore(
         change_segment(disk, name, |file| {
             if is_suspect {
                 let _turn = suspects.turn(log);
-                // Its error says nothing that the reload does not find.
+                // The system drops no page that waits to be written. An error says nothing that the reload does not find.
                 let _ = file.sync();
+                // The cache may show bytes that the disk lacks. This drops them from the cache, and writes them again.
                 reload(file, entries[0].pos)?;
             }
             let compared = compare(file, log, entries);
-            if compared.is_complete { Ok(()) } else { write(file, compared.valid) }
+            // A full disk may refuse even to replace bytes, and the log is to be readable there.
+            if compared.is_complete {
+                return Ok(());
+            }
+            write(file, compared.valid)
         })?;
     }
     // A log that has become suspect meanwhile was not reloaded, and stays so.
@@ -183,17 +263,18 @@ pub(super) fn write_durably(
     suspects: &Suspects,
 ) -> Result<(), StoreError> {
     for (name, entries) in by_segment(log, entries) {
-        let exists = change_segment(disk, name, |file| {
+        let segment = change_segment(disk, name, |file| {
             let turn = suspects.turn(log);
             let valid = compare(file, log, entries).valid;
             if valid.len() < entries.len() {
                 tracing::error!(path = %name, "leaving records of the commit journal out: an earlier release has written others in their place");
             }
+            // Also if the segment shows them: its cache may have pages that count as written and are not, and a sync would skip those.
             write(file, valid)?;
             turn.sync(file)
         })?;
-        if !exists {
-            // Otherwise a power cut could bring the segment back without its entries.
+        if segment == Segment::Missing {
+            // Its removal must be durable before its entries go. Otherwise a power cut could bring it back with holes.
             sync_removal(disk, &name.dir())?;
         }
     }
@@ -203,6 +284,7 @@ pub(super) fn write_durably(
 fn sync_removal(disk: &dyn Disk, dir: &str) -> Result<(), StoreError> {
     match if_found(disk.sync_dir(dir)).map_err(failed("syncing", dir))? {
         Some(()) => Ok(()),
+        // The log's whole directory is gone.
         None => disk.sync_dir("channels").map_err(failed("syncing", "channels")),
     }
 }

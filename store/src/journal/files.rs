@@ -1,4 +1,7 @@
-//! The journal's two files, and the mark in `node` that keeps earlier releases out while they exist.
+//! The journal's two files, and the mark that keeps earlier releases out while they exist.
+//!
+//! The mark is a newer format number in the data directory's file `node`. A release that does not know the journal refuses such a
+//! directory. It would otherwise take the holes in the segments for the ends of the logs, and cut acknowledged records off.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -33,9 +36,11 @@ pub(super) struct JournalFile {
     path: &'static str,
     /// See [`open`](Self::open).
     kept_open: Option<Arc<dyn DiskFile>>,
+    /// A random number in its head, with which each of its rounds begins.
     salt: u64,
-    /// The end of its rounds, and that of the file.
+    /// The end of its rounds.
     pos: usize,
+    /// The end of the file.
     len: usize,
 }
 
@@ -70,9 +75,13 @@ impl JournalFile {
     }
 
     /// Durably drops all rounds. Their bytes stay, and no longer match the salt.
+    ///
+    /// A power cut meanwhile leaves each copy of the head old or new. With the old salt, a start finds the rounds again, and writes their
+    /// entries once more.
     pub(super) fn reset(&mut self, disk: &dyn Disk, how: Open, salt: u64) -> Result<(), StoreError> {
         let file = disk.open(self.path, how).map_err(failed("opening", self.path))?;
-        (self.salt, self.pos) = (salt, ROUNDS_AT);
+        self.salt = salt;
+        self.pos = ROUNDS_AT;
         let heads = format::encode_heads(salt);
         file.write_all_at(&[IoSlice::new(&heads)], 0).map_err(failed("writing", self.path))?;
         file.sync().map_err(failed("syncing", self.path))
@@ -80,34 +89,42 @@ impl JournalFile {
 
     /// Writes a round, which the caller syncs. After an error of either, the file must take no other.
     pub(super) fn append(&mut self, open: &dyn DiskFile, round: &[u8]) -> io::Result<()> {
-        let (at, end) = (self.pos, self.pos + round.len());
-        let zeros = &ZEROS[..if end > self.len { growth() } else { 0 }];
-        (self.pos, self.len) = (end, self.len.max(end + zeros.len()));
+        let at = self.pos;
+        self.pos += round.len();
+        let mut zeros: &[u8] = &[];
+        if self.pos > self.len {
+            zeros = &ZEROS[..growth()];
+            self.len = self.pos + zeros.len();
+        }
         open.write_all_at(&[IoSlice::new(round), IoSlice::new(zeros)], at as u64)
     }
 }
 
 /// Marks the directory, and then creates both files, all durably.
 pub(super) fn create(disk: &dyn Disk, salts: &mut fastrand::Rng) -> Result<[JournalFile; 2], StoreError> {
+    // The mark is durable first, since files without it are refused as those of another time.
     meta::mark_node(disk, true)?;
     let mut create = |path| {
         let mut file = JournalFile { path, kept_open: None, salt: 0, pos: ROUNDS_AT, len: ROUNDS_AT };
         file.reset(disk, Open::CreateNew, salts.u64(1..)).map(|()| file)
     };
     let files = [create(PATHS[0])?, create(PATHS[1])?];
-    sync_entries(disk).map(|()| files)
+    // A round syncs only its file. Without this, a power cut could take the file's name, and all its rounds with it.
+    sync_directory(disk)?;
+    Ok(files)
 }
 
-/// Removes both files, and then the mark.
+/// Removes both files, and then the mark. All entries must be durable in their segments.
 pub(super) fn remove(disk: &dyn Disk) -> Result<(), StoreError> {
     for path in PATHS {
         if_found(disk.remove_file(path)).map_err(failed("removing", path))?;
     }
-    sync_entries(disk)?;
+    // Otherwise a power cut could bring a file back into a directory without the mark, which would then be refused.
+    sync_directory(disk)?;
     meta::mark_node(disk, false)
 }
 
-fn sync_entries(disk: &dyn Disk) -> Result<(), StoreError> {
+fn sync_directory(disk: &dyn Disk) -> Result<(), StoreError> {
     disk.sync_dir("").map_err(failed("syncing", "the data directory"))
 }
 
@@ -145,47 +162,57 @@ impl Damage {
 
 /// Reads both files, and fails if they belong to other segments. Takes no lock and changes nothing.
 pub(crate) fn read(disk: &dyn Disk) -> Result<Found, StoreError> {
-    read_with(disk, |file, len| Ok((read_exactly(file, 0, len)?, None)))
+    read_with(disk, |file, len| Ok(Contents { bytes: read_exactly(file, 0, len)?, unreadable_at: None }))
 }
 
 /// As [`read`], but takes pages that cannot be read for damage. A start must not: the error may pass.
 pub(crate) fn salvage(disk: &dyn Disk) -> Result<Found, StoreError> {
     read_with(disk, |file, len| {
         if let Ok(bytes) = read_exactly(file, 0, len) {
-            return Ok((bytes, None));
+            return Ok(Contents { bytes, unreadable_at: None });
         }
-        let (mut bytes, mut unreadable) = (Vec::new(), None);
+        let mut contents = Contents { bytes: Vec::new(), unreadable_at: None };
         for at in (0..len).step_by(PAGE) {
             match read_exactly(file, at as u64, PAGE) {
-                Ok(page) => bytes.extend(page),
-                Err(_) => unreadable = unreadable.or(Some(at as u64)),
+                Ok(page) => contents.bytes.extend(page),
+                Err(_) => contents.unreadable_at = contents.unreadable_at.or(Some(at as u64)),
             }
-            bytes.resize(len.min(at + PAGE), 0);
+            contents.bytes.resize(len.min(at + PAGE), 0);
         }
-        Ok((bytes, unreadable))
+        Ok(contents)
     })
 }
 
-/// `read` returns a file's bytes, and the first that it could not read.
+struct Contents {
+    /// Zeros stand for the pages that could not be read.
+    bytes: Vec<u8>,
+    unreadable_at: Option<u64>,
+}
+
 fn read_with(
     disk: &dyn Disk,
-    read: impl Fn(&dyn DiskFile, usize) -> io::Result<(Vec<u8>, Option<u64>)>,
+    read: impl Fn(&dyn DiskFile, usize) -> io::Result<Contents>,
 ) -> Result<Found, StoreError> {
+    let read_file = |path| {
+        let file = disk.open(path, Open::Read)?;
+        let len = file.size()?.min(MAX_READ);
+        read(&*file, usize::try_from(len).unwrap_or(usize::MAX))
+    };
     let mut found = Found::default();
     for path in PATHS {
-        let read = disk
-            .open(path, Open::Read)
-            .and_then(|file| read(&*file, usize::try_from(file.size()?.min(MAX_READ)).unwrap_or(usize::MAX)));
-        let Some((bytes, unreadable)) = if_found(read).map_err(failed("reading", path))? else { continue };
-        let contents = Bytes::from(bytes);
-        let decoded = format::decode(path, &contents)?;
-        found.entries.extend(decoded.entries);
-        found.damage.extend(decoded.damaged_at.or(unreadable).map(|byte| Damage { path, byte, contents }));
+        let Some(contents) = if_found(read_file(path)).map_err(failed("reading", path))? else { continue };
         found.has_files = true;
+        let bytes = Bytes::from(contents.bytes);
+        let decoded = format::decode(path, &bytes)?;
+        found.entries.extend(decoded.entries);
+        if let Some(byte) = decoded.damaged_at.or(contents.unreadable_at) {
+            found.damage.push(Damage { path, byte, contents: bytes });
+        }
     }
     if found.has_files && is_foreign(disk)? {
         return Err(StoreError::ForeignJournal);
     }
+    // Either file may be the older one.
     found.entries.sort();
     Ok(found)
 }
@@ -200,11 +227,21 @@ pub fn is_foreign(disk: &dyn Disk) -> Result<bool, StoreError> {
     Ok(meta::node_mark(disk)? == Some(false) && PATHS.iter().any(|path| disk.size(path).is_ok()))
 }
 
-/// Takes what an earlier process has left, and keeps a copy of a damaged file. Also returns whether anything is to be removed.
-pub(super) fn take_over(disk: &dyn Disk, found: Found) -> Result<(Entries, bool), StoreError> {
+/// The journal that an earlier process has left.
+#[derive(Default)]
+pub(super) struct Left {
+    pub(super) entries: Entries,
+    /// There is a file, or the mark.
+    pub(super) needs_removal: bool,
+}
+
+/// Keeps a copy of each damaged file, since the next checkpoint removes it. Its intact rounds count all the same.
+pub(super) fn take_over(disk: &dyn Disk, found: Found) -> Result<Left, StoreError> {
     for damage in found.damage {
         let copy = damage.keep_copy(disk).unwrap_or_else(|error| format!("none: {error}"));
         tracing::error!(damage.path, damage.byte, copy, "{}", Damage::WHAT);
     }
-    Ok((found.entries, found.has_files || meta::node_mark(disk)? == Some(true)))
+    // A power cut during the creation or the removal may leave only the mark.
+    let needs_removal = found.has_files || meta::node_mark(disk)? == Some(true);
+    Ok(Left { entries: found.entries, needs_removal })
 }

@@ -1,4 +1,4 @@
-//! A disk that reads segments together with their entries in the journal. It is for programs that must not change anything.
+//! Reads segments together with their entries in the journal, for a program that must not change anything, or a disk that takes no write.
 
 use std::io::{self, IoSlice};
 use std::ops::Deref;
@@ -110,18 +110,23 @@ impl Patched {
 
 impl DiskFile for Patched {
     fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
-        let (start, spare) = (into.len(), into.capacity() - into.len());
+        let start = into.len();
+        let spare = into.capacity() - start;
         let mut len = self.file.read_at(into, at)?;
         if len == 0 {
-            len = usize::try_from(self.end().saturating_sub(at)).map_or(spare, |missing| missing.min(spare));
+            // A power cut may have left the file shorter than its entries.
+            let missing = to_usize(self.end().saturating_sub(at));
+            len = missing.min(spare);
             into.resize(start + len, 0);
         }
-        let later = &self.entries[self.entries.partition_point(|entry| entry.end() <= at)..];
-        for entry in later.iter().take_while(|entry| entry.pos < at + len as u64) {
-            let skip = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-            let target = into[start..].iter_mut().skip(skip(entry.pos.saturating_sub(at)));
-            let source = entry.batch.iter().skip(skip(at.saturating_sub(entry.pos)));
-            target.zip(source).for_each(|(target, source)| *target = *source);
+        let read = &mut into[start..];
+        let first = self.entries.partition_point(|entry| entry.end() <= at);
+        for entry in self.entries[first..].iter().take_while(|entry| entry.pos < at + len as u64) {
+            // Neither start is beyond its end, unless a damaged journal has entries that overlap.
+            let target = read.get_mut(to_usize(entry.pos.saturating_sub(at))..).unwrap_or_default();
+            let source = entry.batch.get(to_usize(at.saturating_sub(entry.pos))..).unwrap_or_default();
+            let overlap = target.len().min(source.len());
+            target[..overlap].copy_from_slice(&source[..overlap]);
         }
         Ok(len)
     }
@@ -145,4 +150,8 @@ impl DiskFile for Patched {
     fn set_len(&self, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
+}
+
+fn to_usize(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }

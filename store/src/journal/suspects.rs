@@ -2,6 +2,9 @@
 //!
 //! The system reports such a failure to whoever syncs the file next, and to nobody who opens it afterwards. So a log and a checkpoint tell
 //! each other of it here. What an earlier process was told is unknown, so all logs that it has left entries of are suspect.
+//!
+//! No sync of a suspect log's segment counts, so its entries stay in the journal. That lasts until its segments were
+//! [restored](super::entries::restore) from what the disk really has.
 
 use std::collections::BTreeSet;
 use std::io;

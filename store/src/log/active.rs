@@ -92,6 +92,7 @@ impl Writer {
         if let Some(uncertain) = &self.uncertain {
             uncertain.rewrite(&*file, &log.id.0).map_err(retryable("rewriting"))?;
         }
+        // The cut must be durable before new batches take the place of the torn tail, or a power cut could mix the two.
         log.sync_segment(&*file)?;
         if let Some(uncertain) = &self.uncertain
             && uncertain.confirm(&*file, &log.id.0).map_err(fatal("rewriting"))?
@@ -106,7 +107,8 @@ impl Writer {
 
     /// Whether only the newest segment is left to make space for `len` more bytes. Then it has to be closed, so that it can go.
     pub(super) fn must_give_way(&self, log: &LogCore, len: u64) -> bool {
-        let (end, retention) = (self.pos + len, &self.options.retention);
+        let end = self.pos + len;
+        let retention = &self.options.retention;
         retention.when_full == WhenFull::TrimOldest
             && end > self.allocated
             && self.pos > self.data_start
@@ -120,10 +122,10 @@ impl Writer {
     /// must exist before, for which there is the store's reserve. Says whether there is more space.
     pub(super) fn give_way(&mut self, log: &LogCore, now: Timestamp) -> Result<bool, WriteFailure> {
         let is_only = self.pos > self.data_start && locked(&log.state).segments.len() == 1;
-        if !is_only || !self.unwritten.0.is_empty() || !log.can_free(&self.options.retention, 0) {
+        if !is_only || !self.unwritten.is_empty() || !log.can_free(&self.options.retention, 0) {
             return Ok(false);
         }
-        self.write(log, &mut Vec::new(), true, now)?;
+        self.sync_written(log, now)?;
         let mut rolled = self.roll(log, now);
         if rolled.as_ref().is_err_and(WriteFailure::needs_space) && reserve::give_up(&*log.env.disk) {
             rolled = self.roll(log, now);
@@ -151,27 +153,8 @@ impl Writer {
         if end <= self.allocated {
             return Ok(());
         }
-        let step = if self.is_busy() { self.allocated.clamp(MIN_STEP, MAX_STEP) } else { 0 };
         let least = end.next_multiple_of(PAGE);
-        let mut target = (end + step).min(self.segment_limit().max(end)).next_multiple_of(PAGE);
-        let retention = self.options.retention;
-        let mut shortfall = log.space_shortfall(&retention, self.allocated, target - self.allocated);
-        if let Some((limit, bytes)) = shortfall
-            && retention.when_full == WhenFull::TrimOldest
-            && log.trim_for_space(&retention, limit, bytes)
-        {
-            shortfall = log.space_shortfall(&retention, self.allocated, target - self.allocated);
-        }
-        if shortfall.is_some() {
-            target = least;
-            shortfall = log.space_shortfall(&retention, self.allocated, least - self.allocated);
-        }
-        if let Some((limit, _)) = shortfall.filter(|(limit, _)| !goes_on(&retention, *limit)) {
-            self.refuse_for_space(log, limit);
-        }
-        if shortfall.is_none() && !self.is_busy() {
-            target = end;
-        }
+        let mut target = self.choose_reservation(log, end);
         let mut reserved = file.allocate(target);
         if target > least && reserved.as_ref().is_err_and(is_shortage) {
             target = least;
@@ -191,6 +174,33 @@ impl Writer {
         }
         self.allocated = target;
         Ok(())
+    }
+
+    /// Returns the end up to which space is to be reserved for a write up to `end`. Trims the log or refuses records if space is short.
+    fn choose_reservation(&mut self, log: &LogCore, end: u64) -> u64 {
+        let retention = self.options.retention;
+        let allocated = self.allocated;
+        let shortfall_at = |target: u64| log.space_shortfall(&retention, allocated, target - allocated);
+        let step = if self.is_busy() { allocated.clamp(MIN_STEP, MAX_STEP) } else { 0 };
+        let mut target = (end + step).min(self.segment_limit().max(end)).next_multiple_of(PAGE);
+        let mut shortfall = shortfall_at(target);
+        if let Some((limit, bytes)) = shortfall
+            && retention.when_full == WhenFull::TrimOldest
+            && log.trim_for_space(&retention, limit, bytes)
+        {
+            shortfall = shortfall_at(target);
+        }
+        // Space that is only reserved ahead is no reason to refuse a record.
+        if shortfall.is_some() {
+            target = end.next_multiple_of(PAGE);
+            shortfall = shortfall_at(target);
+        }
+        match shortfall {
+            Some((limit, _)) if !goes_on(&retention, limit) => self.refuse_for_space(log, limit),
+            None if !self.is_busy() => return end,
+            _ => {}
+        }
+        target
     }
 
     /// Only a busy log reserves space ahead. Releasing that takes a sync, which would double the cost of a rare write.
@@ -265,14 +275,20 @@ impl Writer {
             log.sync_segment(&*file)
         });
         match released {
-            Ok(()) => (self.allocated, self.zeroed) = (self.pos, 0),
+            Ok(()) => {
+                self.allocated = self.pos;
+                self.zeroed = 0;
+            }
             Err(failure) => {
                 tracing::warn!(channel = %log.name, error = %failure.source, "cannot release reserved disk space");
             }
         }
     }
 
-    /// Closes the segment, all of which is durable, and begins the next.
+    /// Closes the segment and begins the next.
+    ///
+    /// Recovery checks only the newest segment. So all records of this one are durable first, in its file or in the journal. The next
+    /// one's head and name are durable before it gets a batch, which also lets the journal rely on finding it.
     pub(super) fn roll(&mut self, log: &LogCore, now: Timestamp) -> Result<(), WriteFailure> {
         self.complete_recovery(log)?;
         debug_assert!(self.durable == self.written, "a segment is closed with records that are not durable");
@@ -298,11 +314,16 @@ impl Writer {
         };
         let created = segment::create(&*log.env.disk, &log.dir, &head, self.must_roll);
         let (segment, file, data_start) = created.map_err(|failure| {
+            // If the file is there after a power cut, it hides all that is added to this segment.
             self.must_roll = failure.may_exist;
-            let (source, may_retry) = (failure.source, failure.may_retry);
-            WriteFailure { action: "creating the segment after", source, may_retry }
+            WriteFailure {
+                action: "creating the segment after",
+                source: failure.source,
+                may_retry: failure.may_retry,
+            }
         })?;
-        (self.must_roll, self.must_sync_dir) = (false, false);
+        self.must_roll = false;
+        self.must_sync_dir = false; // the creation has synced it
         // Readers and retention take all records of a closed segment for durable.
         log.env.upload(&segment, data_start).map_err(fatal("uploading the segment after"))?;
         let segment = Arc::new(segment);
@@ -313,7 +334,8 @@ impl Writer {
         self.data_start = data_start;
         self.pos = data_start;
         self.last_batch = 0;
-        (self.allocated, self.zeroed) = (data_start, 0);
+        self.allocated = data_start;
+        self.zeroed = 0;
         self.synced_epoch = epochs.last();
         {
             let mut state = locked(&log.state);
@@ -334,12 +356,13 @@ impl Writer {
         if self.is_stopped {
             return;
         }
-        if !self.unwritten.0.is_empty() {
+        if !self.unwritten.is_empty() {
             return; // they belong to this segment
         }
-        let rolled = self
-            .write(log, &mut Vec::new(), true, now)
-            .and_then(|()| if self.pos > self.data_start { self.roll(log, now) } else { Ok(()) });
+        let mut rolled = self.sync_written(log, now);
+        if rolled.is_ok() && self.pos > self.data_start {
+            rolled = self.roll(log, now);
+        }
         match rolled {
             Err(failure) if failure.may_retry => {
                 tracing::debug!(channel = %log.name, error = %failure.source, "cannot begin a new segment for now");

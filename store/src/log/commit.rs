@@ -1,5 +1,16 @@
 //! Committing: writes queued batches in groups, syncs them, and moves the watermarks.
 //!
+//! | step | after a power cut before the next step |
+//! |---|---|
+//! | 1. A change of the clock is saved. | The log ignores a change that no record follows. |
+//! | 2. Space is reserved. | The file may end with zeros, which recovery passes over. |
+//! | 3. The batches are written. | Any of their sectors may be there. [Recovery](super::recover) keeps those before the first torn one. |
+//! | 4. The file is synced. | They are there. A sender that was not told sends them again, and its sequences show the repeat. |
+//! | 5. The watermarks move, which tells senders and readers. | They are there. |
+//!
+//! The *watermarks* are the ends of the written and of the durable records. With the durability `Sync`, readers see only the latter. The other
+//! durabilities leave step 4 to a timer or a waiter, except for the first records of an epoch and the last of a segment.
+//!
 //! The writer's lock lets one thread at a time commit a log. The state's lock is taken for moments, and never held during a disk
 //! operation. After a failed sync the writer is stopped, and after a failed write that did not just lack disk space: nothing is tried
 //! again on the same file.
@@ -19,7 +30,7 @@ use super::log_clock::{self, ClockChange};
 use super::state::{Refusal, SpaceLimit, State};
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
-use super::writer::{WriteFailure, Writer, fatal, retryable};
+use super::writer::{Encoded, WriteFailure, Writer, fatal, retryable};
 use crate::disk::DiskFile;
 use crate::error::is_shortage;
 use crate::sync::locked;
@@ -65,8 +76,8 @@ impl LogCore {
     /// can continue. A stalled log has a timer instead.
     pub(super) fn next_effort(&self, writer: &Writer) -> Option<Effort> {
         let mut state = locked(&self.state);
-        state.is_scheduled = writer.stalled.is_none()
-            && (!state.queue.is_empty() || (state.sync_wanted > writer.durable && state.failure().is_none()));
+        let owes_sync = state.sync_wanted > writer.durable && state.failure().is_none();
+        state.is_scheduled = writer.stalled.is_none() && (!state.queue.is_empty() || owes_sync);
         state.is_scheduled.then(|| self.effort(&state))
     }
 
@@ -90,16 +101,8 @@ impl LogCore {
 
     /// Saves the changes of the clock, by which the times of unwritten records are understood.
     pub(super) fn save_clock(&self, changes: Vec<ClockChange>) -> Result<(), WriteFailure> {
-        log_clock::save(&*self.env.disk, &self.dir, &changes).map_err(|error| {
-            let source = match error {
-                StoreError::Io { source, .. } => source.raw_os_error().map_or_else(
-                    || io::Error::new(source.kind(), Arc::clone(&source)),
-                    io::Error::from_raw_os_error,
-                ),
-                error => io::Error::other(error),
-            };
-            retryable("saving the clock of the log at")(source)
-        })?;
+        let saved = log_clock::save(&*self.env.disk, &self.dir, &changes);
+        saved.map_err(into_io_error).map_err(retryable("saving the clock of the log at"))?;
         locked(&self.state).queue.times.set_saved(changes);
         Ok(())
     }
@@ -112,33 +115,24 @@ impl Writer {
             return;
         }
         log.usage.touch();
-        loop {
-            match self.try_commit(log, now, force) {
-                Ok(()) => {
-                    self.trim_if_too_many(log, now);
-                    return self.resume(log);
-                }
-                // Ends because there is one segment less each time, or no reserve any more.
-                Err(failure) if failure.needs_space() && self.has_records_to_write(log) => {
-                    let made = match self.trim_for_queue(log) {
-                        true => Ok(true),
-                        false if log.is_state_log() => Ok(reserve::give_up(&*log.env.disk)),
-                        false => self.give_way(log, now),
-                    };
-                    match made {
-                        Ok(true) => {}
-                        Ok(false) => return self.fail(log, &failure, now),
-                        Err(failure) => return self.fail(log, &failure, now),
-                    }
-                }
+        // This ends, because each attempt to make space removes a segment or the reserve.
+        while let Err(failure) = self.try_commit(log, now, force) {
+            if !failure.needs_space() || !self.has_records_to_write(log) {
+                return self.fail(log, &failure, now);
+            }
+            match self.make_space(log, now) {
+                Ok(true) => {}
+                Ok(false) => return self.fail(log, &failure, now),
                 Err(failure) => return self.fail(log, &failure, now),
             }
         }
+        self.trim_if_too_many(log, now);
+        self.resume(log);
     }
 
     /// Commits until the queue is empty, or the log stalls or fails.
     pub(super) fn commit_queue(&mut self, log: &LogCore, now: Timestamp) {
-        while !self.is_stopped && (!self.unwritten.0.is_empty() || !locked(&log.state).queue.is_empty()) {
+        while !self.is_stopped && self.has_records_to_write(log) {
             self.commit(log, now, true);
             if self.stalled.is_some() {
                 return;
@@ -146,41 +140,49 @@ impl Writer {
         }
     }
 
-    /// Whether records wait to be written.
     fn has_records_to_write(&self, log: &LogCore) -> bool {
-        !self.unwritten.0.is_empty() || !locked(&log.state).queue.is_empty()
+        !self.unwritten.is_empty() || !locked(&log.state).queue.is_empty()
     }
 
-    /// Removes the oldest segment to make space for the queue, if the retention settings allow that.
-    fn trim_for_queue(&self, log: &LogCore) -> bool {
+    /// Frees space on a full volume, as far as the retention settings allow. Returns true if there is more now.
+    fn make_space(&mut self, log: &LogCore, now: Timestamp) -> Result<bool, WriteFailure> {
         let retention = &self.options.retention;
-        retention.when_full == WhenFull::TrimOldest && log.trim_for_space(retention, SpaceLimit::Volume, 1)
+        if retention.when_full == WhenFull::TrimOldest && log.trim_for_space(retention, SpaceLimit::Volume, 1)
+        {
+            return Ok(true);
+        }
+        // Cursors and deletions must work on a full volume, since they are what empties it.
+        if log.is_state_log() {
+            return Ok(reserve::give_up(&*log.env.disk));
+        }
+        self.give_way(log, now)
     }
 
     fn try_commit(&mut self, log: &LogCore, now: Timestamp, force: bool) -> Result<(), WriteFailure> {
         let mut group = Vec::new();
-        let (epoch, sync_wanted, clock_changes) = {
-            let mut state = locked(&log.state);
-            state.queue.take_group(GROUP_BYTES, &mut group);
-            (state.epochs.last(), state.sync_wanted, state.queue.times.unsaved())
-        };
+        let mut state = locked(&log.state);
+        state.queue.take_group(GROUP_BYTES, &mut group);
+        let epoch = state.epochs.last();
+        let is_sync_awaited = state.sync_wanted > self.durable;
+        let clock_changes = state.queue.times.unsaved().filter(|_| !group.is_empty());
+        drop(state);
+
         let has_work = !group.is_empty()
-            || !self.unwritten.0.is_empty()
+            || !self.unwritten.is_empty()
             || self.unsynced_since.is_some()
             || self.is_unproven();
         if !has_work && self.stalled.is_none() {
             return Ok(()); // a log that was only read is closed without a write
         }
-        let sync = force
-            || self.options.durability == Durability::Sync
-            || epoch > self.synced_epoch
-            || sync_wanted > self.durable;
-        let is_saved = match clock_changes {
-            Some(changes) if !group.is_empty() => log.save_clock(changes),
-            _ => Ok(()),
-        };
+        // A reader must not see an epoch that a power cut can take. The next start could use its number for other records, and the
+        // reader would not notice the roll-back.
+        let begins_epoch = epoch > self.synced_epoch;
+        let sync = force || self.options.durability == Durability::Sync || begins_epoch || is_sync_awaited;
+
+        // The clock comes first. Without its changes, the times of these records would make them seem older or younger after a restart.
+        let saved = clock_changes.map_or(Ok(()), |changes| log.save_clock(changes));
         let mut group = group.into_iter();
-        let done = is_saved.and_then(|()| self.write_group(log, &mut group, epoch, sync, now));
+        let done = saved.and_then(|()| self.write_group(log, &mut group, epoch, sync, now));
         if done.is_err() {
             locked(&log.state).put_back(group);
         }
@@ -197,30 +199,26 @@ impl Writer {
         now: Timestamp,
     ) -> Result<(), WriteFailure> {
         self.prepare(log, now)?;
-        if !self.unwritten.0.is_empty() {
-            let len: usize = self.unwritten.0.iter().map(|batch| batch.bytes.len()).sum();
-            self.reserve(log, self.pos + len as u64)?;
-            let (batches, queued_bytes) = std::mem::take(&mut self.unwritten);
-            self.write_queued(log, batches, queued_bytes, sync, now)?;
+        if !self.unwritten.is_empty() {
+            self.reserve(log, self.pos + self.unwritten.stored_bytes())?;
+            let unwritten = std::mem::take(&mut self.unwritten);
+            self.write_encoded(log, unwritten, sync, now)?;
         }
         loop {
-            let (count, len) = self.fitting(group.as_slice());
-            if self.must_give_way(log, len) {
-                self.write(log, &mut Vec::new(), true, now)?;
+            let fitting = self.fitting(group.as_slice());
+            if self.must_give_way(log, fitting.bytes) {
+                self.sync_written(log, now)?;
                 self.roll(log, now)?;
                 continue;
             }
-            if count > 0 {
-                self.reserve(log, self.pos + len)?;
+            // Space comes before encoding, since an encoded batch cannot go back into the queue.
+            if fitting.batches > 0 {
+                self.reserve(log, self.pos + fitting.bytes)?;
             }
-            let mut queued_bytes = 0;
-            let mut batches = Vec::with_capacity(count);
-            for batch in group.by_ref().take(count) {
-                queued_bytes += batch.byte_len();
-                batches.push(self.encode(log, batch, epoch));
-            }
+            let encoded = self.encode_all(log, group.by_ref().take(fitting.batches), epoch);
             let is_full = !group.as_slice().is_empty();
-            self.write_queued(log, batches, queued_bytes, sync || is_full, now)?;
+            // Recovery checks only the newest segment, so a full one is synced before the next exists.
+            self.write_encoded(log, encoded, sync || is_full, now)?;
             if !is_full {
                 return Ok(());
             }
@@ -228,22 +226,21 @@ impl Writer {
         }
     }
 
-    /// Writes encoded batches that take `queued_bytes` in the queue. Without disk space for them they wait in `unwritten`.
-    fn write_queued(
+    /// Writes the batches, and frees their room in the queue. Without disk space for them they wait in `unwritten`.
+    fn write_encoded(
         &mut self,
         log: &LogCore,
-        mut batches: Vec<StoredBatch>,
-        queued_bytes: usize,
+        mut encoded: Encoded,
         sync: bool,
         now: Timestamp,
     ) -> Result<(), WriteFailure> {
-        if let Err(failure) = self.write(log, &mut batches, sync, now) {
+        if let Err(failure) = self.write(log, &mut encoded.batches, sync, now) {
             if failure.may_retry {
-                self.unwritten = (batches, queued_bytes);
+                self.unwritten = encoded;
             }
             return Err(failure);
         }
-        self.release(log, queued_bytes);
+        self.release(log, encoded.queued_bytes);
         Ok(())
     }
 
@@ -259,20 +256,36 @@ impl Writer {
         wake_all(wake);
     }
 
-    pub(super) fn encode(&mut self, log: &LogCore, batch: BatchBuilder, epoch: Epoch) -> StoredBatch {
-        let (header, bytes) = batch.finish_as(self.stamp(log, epoch), self.options.compression);
-        self.previous_crc = header_crc(&bytes);
-        self.digest = self.digest.map(|digest| digest.with(&header, &bytes));
-        StoredBatch { header, bytes }
+    /// Gives the batches their headers. Each has the checksum of the one before, by which recovery tells it from the bytes of a torn tail.
+    pub(super) fn encode_all(
+        &mut self,
+        log: &LogCore,
+        batches: impl ExactSizeIterator<Item = BatchBuilder>,
+        epoch: Epoch,
+    ) -> Encoded {
+        let mut encoded = Encoded { batches: Vec::with_capacity(batches.len()), queued_bytes: 0 };
+        for batch in batches {
+            encoded.queued_bytes += batch.byte_len();
+            let (header, bytes) = batch.finish_as(self.stamp(log, epoch), self.options.compression);
+            self.previous_crc = header_crc(&bytes);
+            self.digest = self.digest.map(|digest| digest.with(&header, &bytes));
+            encoded.batches.push(StoredBatch { header, bytes });
+        }
+        encoded
     }
 
-    /// What the header of the next batch says of the log.
+    /// What the header of the next batch says of the log. By its durable offset, recovery tells damaged records from a torn tail.
     pub(super) fn stamp<'a>(&self, log: &'a LogCore, epoch: Epoch) -> Stamp<'a> {
         Stamp { seed: &log.id.0, epoch, durable_offset: self.durable, previous_crc: self.previous_crc }
     }
 
+    /// Makes all that is written durable, and moves the watermarks.
+    pub(super) fn sync_written(&mut self, log: &LogCore, now: Timestamp) -> Result<(), WriteFailure> {
+        self.write(log, &mut Vec::new(), true, now)
+    }
+
     /// Writes `batches`, syncs if asked, and moves the watermarks.
-    pub(super) fn write(
+    fn write(
         &mut self,
         log: &LogCore,
         batches: &mut Vec<StoredBatch>,
@@ -288,6 +301,7 @@ impl Writer {
                 // Readers need not wait for a sync that another waiter asked for.
                 self.publish(log, batches);
             } else {
+                // Readers must not see these before the sync, since a power cut could take them back.
                 self.publish_written(log);
             }
         }
@@ -298,6 +312,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes batches at the end of the segment, and tells nobody yet. `sync` says that a sync follows at once.
     pub(super) fn write_batches(
         &mut self,
         log: &LogCore,
@@ -316,11 +331,14 @@ impl Writer {
             parts.extend(self.zeros_after(len));
         }
         let file = self.open_file(log)?;
-        let (done, at) =
-            if sync { write_pieces(&*file, &parts[..batches.len() - 1], self.pos)? } else { (0, self.pos) };
-        let mut written = file.write_all_at(&parts[done..], at);
+        let mut rest = Rest { first: 0, pos: self.pos };
+        if sync {
+            rest = write_pieces(&*file, &parts[..batches.len() - 1], self.pos)?;
+        }
+        let mut written = file.write_all_at(&parts[rest.first..], rest.pos);
         if parts.len() > batches.len() && written.as_ref().is_err_and(is_shortage) {
-            written = file.write_all_at(&parts[done..batches.len()], at); // they may fit without the zeros
+            // The batches may fit without the zeros.
+            written = file.write_all_at(&parts[rest.first..batches.len()], rest.pos);
         }
         // A write that lacks space loses nothing that was written before, and can be repeated. Only a sync cannot.
         written.map_err(retryable("writing"))?;
@@ -346,7 +364,7 @@ impl Writer {
 
     pub(super) fn sync(&mut self, log: &LogCore) -> Result<(), WriteFailure> {
         debug_assert!(!self.is_stopped, "a failed sync is tried again");
-        // The file is open: an eviction syncs it before it closes it.
+        // Only the handle that was open during the writes is sure to hear of their failure. So an eviction syncs before it closes the file.
         let Some(file) = &self.file else {
             return Err(fatal("syncing")(io::Error::other("the file was closed before its sync")));
         };
@@ -458,7 +476,8 @@ impl Writer {
 /// Returns true if the batches follow each other from `next` on, and their epochs and times do not go back.
 fn continues(batches: &[StoredBatch], next: Offset) -> bool {
     let follows = |pair: &[StoredBatch]| {
-        let (earlier, later) = (&pair[0].header, &pair[1].header);
+        let earlier = &pair[0].header;
+        let later = &pair[1].header;
         earlier.next_offset() == later.base_offset
             && earlier.epoch <= later.epoch
             && earlier.last_time() <= later.last_time()
@@ -466,20 +485,33 @@ fn continues(batches: &[StoredBatch], next: Offset) -> bool {
     batches.first().is_none_or(|first| first.header.base_offset == next) && batches.windows(2).all(follows)
 }
 
-/// Writes as many whole pieces as `parts` have, and starts their writeback. Returns the number of parts written, and their end.
-fn write_pieces(
-    file: &dyn DiskFile,
-    parts: &[IoSlice<'_>],
-    mut at: u64,
-) -> Result<(usize, u64), WriteFailure> {
-    let (mut done, mut end) = (0, at);
+/// The parts of a write that are still to do.
+struct Rest {
+    first: usize,
+    pos: u64,
+}
+
+/// Writes as many whole pieces as `parts` have, and starts their writeback.
+fn write_pieces(file: &dyn DiskFile, parts: &[IoSlice<'_>], pos: u64) -> Result<Rest, WriteFailure> {
+    let mut rest = Rest { first: 0, pos };
+    let mut end = pos;
     for (index, part) in parts.iter().enumerate() {
         end += part.len() as u64;
-        if end - at >= PIECE_BYTES {
-            file.write_all_at(&parts[done..=index], at).map_err(retryable("writing"))?;
-            file.start_writeback(at..end).map_err(fatal("syncing"))?;
-            (done, at) = (index + 1, end);
+        if end - rest.pos >= PIECE_BYTES {
+            file.write_all_at(&parts[rest.first..=index], rest.pos).map_err(retryable("writing"))?;
+            // This may take the error that the sync would have reported.
+            file.start_writeback(rest.pos..end).map_err(fatal("syncing"))?;
+            rest = Rest { first: index + 1, pos: end };
         }
     }
-    Ok((done, at))
+    Ok(rest)
+}
+
+/// Keeps the system's error number, by which a shortage is recognised.
+fn into_io_error(error: StoreError) -> io::Error {
+    let StoreError::Io { source, .. } = error else { return io::Error::other(error) };
+    match source.raw_os_error() {
+        Some(number) => io::Error::from_raw_os_error(number),
+        None => io::Error::new(source.kind(), source),
+    }
 }

@@ -183,7 +183,8 @@ impl<L> Queue<L> {
             }
         }
         if self.checkpoint_due().is_some_and(|due| due <= now) {
-            (self.next_checkpoint, self.is_checkpointing) = (None, true);
+            self.next_checkpoint = None;
+            self.is_checkpointing = true;
             self.at_upkeep += 1;
             return Some(Work::Checkpoint);
         }
@@ -201,8 +202,12 @@ impl<L> Queue<L> {
     }
 
     fn take_keys(&mut self) -> Option<Work<L>> {
-        let log = self.has_keys().then(|| self.for_keys.pop_front())??;
-        (self.at_upkeep, self.was_keys_turn) = (self.at_upkeep + 1, true);
+        if !self.has_keys() {
+            return None;
+        }
+        let log = self.for_keys.pop_front()?;
+        self.at_upkeep += 1;
+        self.was_keys_turn = true;
         Some(Work::Keys(log))
     }
 

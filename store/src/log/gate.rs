@@ -7,6 +7,7 @@
 //! |---|---|
 //! | a limit of age, size, number or free space | up to the size of the hold |
 //! | the cleaning of keys | the same; and those that a reader's pass needs, for as long as the cleaner may wait |
+//! | a truncation to the maximum number of records | always |
 //! | room for new records | only in a queue |
 //! | the idle time of the channel | until the channel and those cursors have been silent for [`SILENCE`] |
 //!
@@ -20,19 +21,41 @@ use netchan_proto::{Offset, Timestamp};
 use super::handle::LogCore;
 use super::log_clock::Reading;
 use crate::Retention;
-use crate::clock::Clock;
+use crate::clock::{Clock, nanos};
 use crate::table_sizes::table_sizes;
 
 /// Why records are to go.
 pub(crate) enum Cause<'a> {
     /// A limit of retention is exceeded, and the log has so many bytes.
     Limit { bytes: u64 },
+    /// The log has far more records than it is to keep. A log that is too large for its cursors loses whole segments to a `Limit`
+    /// instead, and no more than it has to.
+    Surplus,
     /// The records are out of date, or moved. `may_wait` is true while the log and its volume have room for the sake of a reader.
     Cleaning { bytes: u64, may_wait: bool },
     /// New records need the room.
     Room,
     /// The channel's idle time is over, and it has been unused for so long.
     Idle { unused: Duration, grace: &'a mut Grace },
+}
+
+/// The gate's answer. Whoever acts on one that overrides a need calls [`LogCore::warn_if_needed`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The records are needed, and stay.
+    Keep,
+    /// They may go, since nobody needs them or their channel does not wait for that.
+    Remove,
+    /// They are needed, and go because the log has more bytes than its hold allows.
+    Outgrown { bytes: u64, hold: u64 },
+    /// They are needed, and go because their cursors have been silent for too long.
+    Abandoned,
+}
+
+impl Verdict {
+    pub(crate) fn may_remove(self) -> bool {
+        self != Verdict::Keep
+    }
 }
 
 /// The time that a running node gives a silent reader to come back.
@@ -55,39 +78,47 @@ impl Grace {
 impl LogCore {
     /// Decides whether the records before `before` may go. If a limit or a lack of room has to wait, the log is trimmed again once the
     /// cursors have moved.
-    pub(crate) fn may_remove(&self, retention: &Retention, before: Offset, cause: Cause<'_>) -> bool {
+    pub(crate) fn ask_gate(&self, retention: &Retention, before: Offset, cause: Cause<'_>) -> Verdict {
         if matches!(cause, Cause::Cleaning { may_wait: true, .. }) && self.is_held_by_pass(before) {
-            return false;
+            return Verdict::Keep;
         }
-        let (Some(hold), Some(this)) = (retention.hold_cursors, self.this.upgrade()) else { return true };
-        let (pins, is_queue) = (&self.env.pins, retention.is_queue());
+        let Some(hold) = retention.hold_cursors else { return Verdict::Remove };
+        let Some(this) = self.this.upgrade() else { return Verdict::Remove };
+        let is_queue = retention.is_queue();
+        let is_needed = || self.env.pins.is_pinned(&this, before, is_queue);
         match cause {
-            Cause::Room => !is_queue || !pins.is_pinned(&this, before, is_queue),
-            Cause::Limit { .. } | Cause::Cleaning { .. } if !pins.is_pinned(&this, before, is_queue) => true,
-            Cause::Limit { bytes } | Cause::Cleaning { bytes, .. } if bytes <= hold => {
-                tracing::debug!(channel = %self.name, before = before.0, bytes, "kept for cursors");
-                false
+            Cause::Idle { unused, grace } => self.judge_idle(before, is_queue, unused, grace),
+            Cause::Room if !is_queue => Verdict::Remove,
+            _ if !is_needed() => Verdict::Remove,
+            Cause::Limit { bytes } | Cause::Cleaning { bytes, .. } if bytes > hold => {
+                Verdict::Outgrown { bytes, hold }
             }
-            Cause::Limit { bytes } | Cause::Cleaning { bytes, .. } => {
-                tracing::warn!(
-                    channel = %self.name, before = before.0, bytes, max = hold,
-                    "removing records that cursors have not reached: the channel is too large to keep them"
-                );
-                true
+            Cause::Limit { .. } | Cause::Cleaning { .. } | Cause::Surplus | Cause::Room => {
+                tracing::debug!(channel = %self.name, before = before.0, "kept for cursors");
+                Verdict::Keep
             }
-            Cause::Idle { unused, grace } => {
-                let Some(heard) = pins.last_heard(self, before, is_queue) else { return true };
-                let clock = &*self.env.options.clock;
-                let used = clock.now().plus_nanos(-crate::clock::nanos(unused.min(SILENCE)));
-                let is_abandoned = grace.is_over(heard.max(used), clock);
-                if is_abandoned {
-                    tracing::warn!(
-                        channel = %self.name,
-                        "a channel expires with records that cursors have not reached: they have been silent for 30 days"
-                    );
-                }
-                is_abandoned
-            }
+        }
+    }
+
+    fn judge_idle(&self, before: Offset, is_queue: bool, unused: Duration, grace: &mut Grace) -> Verdict {
+        let Some(heard) = self.env.pins.last_heard(self, before, is_queue) else { return Verdict::Remove };
+        let clock = &*self.env.options.clock;
+        let used = clock.now().plus_nanos(-nanos(unused.min(SILENCE)));
+        if grace.is_over(heard.max(used), clock) { Verdict::Abandoned } else { Verdict::Keep }
+    }
+
+    /// Warns if the records before `before`, which are being removed, were still needed.
+    pub(crate) fn warn_if_needed(&self, verdict: Verdict, before: Offset) {
+        match verdict {
+            Verdict::Keep | Verdict::Remove => {}
+            Verdict::Outgrown { bytes, hold } => tracing::warn!(
+                channel = %self.name, before = before.0, bytes, max = hold,
+                "removing records that cursors have not reached: the channel is too large to keep them"
+            ),
+            Verdict::Abandoned => tracing::warn!(
+                channel = %self.name,
+                "a channel expires with records that cursors have not reached: they have been silent for 30 days"
+            ),
         }
     }
 }

@@ -313,7 +313,7 @@ impl Writer {
             if is_idle && self.stalled.is_none() && !locked(&log.state).queue.is_empty() {
                 return false;
             }
-            if let Err(failure) = self.write(log, &mut Vec::new(), true, now) {
+            if let Err(failure) = self.sync_written(log, now) {
                 self.fail(log, &failure, now);
             } else if is_idle {
                 self.release_reserved(log);

@@ -28,7 +28,7 @@ use super::segment_size::max_record;
 use super::state::{Opened, Refusal, State};
 use super::torn_tail::{PendingTail, TornTail};
 use super::uncertain::Uncertain;
-use super::writer::{Writer, retryable};
+use super::writer::{Encoded, Writer, retryable};
 use crate::disk::read::read_exactly;
 use crate::disk::{DiskFile, Open, READ_ONLY};
 use crate::error::is_shortage;
@@ -67,7 +67,51 @@ struct LogEnd {
     must_sync_dir: bool,
 }
 
-type Recovered = (Arc<dyn DiskFile>, LogEnd);
+impl LogEnd {
+    /// The end of a log whose newest segment has no batch yet.
+    fn at_start(at: Location, before: Before) -> LogEnd {
+        LogEnd {
+            at,
+            previous_crc: before.previous_crc,
+            last_time: before.last_time,
+            epochs: before.epochs,
+            producers: before.producers,
+            last_batch: 0,
+            seal: None,
+            digest: before.digest,
+            durable: at.offset,
+            lost_to: None,
+            pending_tail: None,
+            uncertain: None,
+            must_sync_dir: false,
+        }
+    }
+
+    /// Returns true if the file has neither a torn tail nor reserved space.
+    fn is_end_of(&self, file: &dyn DiskFile) -> bool {
+        file.size().is_ok_and(|size| size == self.at.pos)
+    }
+
+    /// Returns true if nothing can follow the last batch: the rest is lost, or the log was closed as sealed and the seal is damaged.
+    fn is_certain(&self) -> bool {
+        self.lost_to.is_some() || self.seal == Some(self.at.pos)
+    }
+}
+
+/// All that a segment's head says of the records before it.
+struct Before {
+    previous_crc: u32,
+    last_time: Timestamp,
+    epochs: Epochs,
+    producers: Producers,
+    digest: Option<Digest>,
+}
+
+/// The newest segment's file, and the end of the log in it.
+struct Recovered {
+    file: Arc<dyn DiskFile>,
+    end: LogEnd,
+}
 
 /// The knowledge of a log that its own files lack.
 #[derive(Clone, Copy, Default)]
@@ -98,30 +142,15 @@ pub(crate) fn open(
     let segments = bases.into_iter().map(|base| Arc::new(Segment::new(dir, base))).collect();
 
     let mut recovery = Recovery { env, dir, meta, past, segments, clock_changes };
-    let (file, end) = loop {
-        let Some(newest) = recovery.segments.last().cloned() else {
-            let digest = (closed.durable == Offset::ZERO).then_some(Digest::START);
-            let (epochs, producers) = (Epochs::default(), Producers::unknown_before(closed.durable));
-            break recovery.begin(closed.durable, Timestamp::MIN, 0, epochs, producers, digest)?;
-        };
-        if let Some(recovered) = recovery.recover(&newest)? {
-            break recovered;
-        }
-        // Its head never became durable, so no batch in it can have been.
-        tracing::warn!(channel = %meta.name, path = newest.path, "setting aside a segment without a head or batches");
-        if !env.is_read_only {
-            let name = segment::file_name(newest.base);
-            quarantine::set_aside(disk, dir, &name).map_err(failed("setting aside", &newest.path))?;
-        }
-        recovery.segments.pop();
-    };
-    let (file, end) = match end.lost_to {
-        // On a read-only file system the log ends before the records that are lost.
-        _ if env.is_read_only => (file, end),
-        None => (file, end),
-        Some(to) => recovery.begin(to, end.last_time, end.previous_crc, end.epochs, end.producers, None)?,
-    };
-    Ok(recovery.finish(meta.options, file, end, is_new))
+    let mut recovered = recovery.find_end()?;
+    // On a read-only file system the log ends before the records that are lost.
+    if let Some(lost_to) = recovered.end.lost_to.filter(|_| !env.is_read_only) {
+        // Readers may have got the lost records, so their offsets are not used again.
+        let LogEnd { previous_crc, last_time, epochs, producers, .. } = recovered.end;
+        recovered =
+            recovery.begin(lost_to, Before { previous_crc, last_time, epochs, producers, digest: None })?;
+    }
+    Ok(recovery.finish(recovered, is_new))
 }
 
 struct Recovery<'a> {
@@ -134,6 +163,33 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
+    /// Recovers the newest segment that was ever complete, or creates one if there is none.
+    fn find_end(&mut self) -> Result<Recovered, StoreError> {
+        while let Some(newest) = self.segments.last().cloned() {
+            if let Some(recovered) = self.recover(&newest)? {
+                return Ok(recovered);
+            }
+            // Its head never became durable, so no batch in it can have been.
+            tracing::warn!(channel = %self.meta.name, path = newest.path, "setting aside a segment without a head or batches");
+            if !self.env.is_read_only {
+                let name = segment::file_name(newest.base);
+                quarantine::set_aside(&*self.env.disk, self.dir, &name)
+                    .map_err(failed("setting aside", &newest.path))?;
+            }
+            self.segments.pop();
+        }
+        // A log whose files are gone goes on after the records that it is known to have had.
+        let base = self.past.closed.durable;
+        let before = Before {
+            previous_crc: 0,
+            last_time: Timestamp::MIN,
+            epochs: Epochs::default(),
+            producers: Producers::unknown_before(base),
+            digest: (base == Offset::ZERO).then_some(Digest::START),
+        };
+        self.begin(base, before)
+    }
+
     /// The log as this store has closed it, if its files still end there.
     fn idle(&self, end: &LogEnd) -> Option<&IdleLog> {
         let is_same =
@@ -161,119 +217,109 @@ impl Recovery<'_> {
     }
 
     /// Creates a new segment.
-    fn begin(
-        &mut self,
-        base: Offset,
-        previous_time: Timestamp,
-        previous_crc: u32,
-        epochs: Epochs,
-        producers: Producers,
-        digest: Option<Digest>,
-    ) -> Result<Recovered, StoreError> {
+    fn begin(&mut self, base: Offset, before: Before) -> Result<Recovered, StoreError> {
         let head = NewHead {
             log: self.meta.id,
             name: &self.meta.name,
             base,
-            previous_crc,
-            previous_time,
+            previous_crc: before.previous_crc,
+            previous_time: before.last_time,
             created: self.env.options.clock.now(),
-            epochs: &epochs,
-            producers: &producers,
-            digest,
+            epochs: &before.epochs,
+            producers: &before.producers,
+            digest: before.digest,
             lost_to: None,
         };
         let (segment, file, pos) = segment::create(&*self.env.disk, self.dir, &head, false)
             .map_err(|failure| failed("creating a segment in", self.dir)(failure.source))?;
         self.env.upload(&segment, pos).map_err(failed("uploading", &segment.path))?;
-        let mut end = LogEnd {
-            at: Location { offset: base, pos },
-            previous_crc,
-            last_time: previous_time,
-            epochs,
-            producers,
-            last_batch: 0,
-            seal: None,
-            digest,
-            durable: base,
-            lost_to: None,
-            pending_tail: None,
-            uncertain: None,
-            must_sync_dir: false,
-        };
+        let mut end = LogEnd::at_start(Location { offset: base, pos }, before);
         self.restore_seal(&segment, &mut end);
         self.segments.push(Arc::new(segment));
-        Ok((file, end))
+        Ok(Recovered { file, end })
     }
 
-    /// Reads the newest segment. `None` if it has neither a head nor batches.
+    /// Reads the newest segment, and makes what it finds durable. `None` if it has neither a head nor batches.
     fn recover(&self, segment: &Arc<Segment>) -> Result<Option<Recovered>, StoreError> {
-        let path = &segment.path;
-        let io = |action| failed(action, path);
+        let io = |action| failed(action, &segment.path);
         let how = if self.env.is_read_only { Open::Read } else { Open::Write };
-        let file = self.env.disk.open(path, how).map_err(io("opening"))?;
-        let head = read_exactly(&*file, 0, HEAD_LEN).map_err(io("reading the head of"))?;
-        check_format(path, &head)?;
-        let head = SegmentHead::decode(&head).filter(|head| head.base == segment.base);
-        let seed = &self.meta.id.0;
-        if let Some(head) = &head
-            && head.log != self.meta.id
-        {
-            return Err(StoreError::Damaged { path: path.clone(), what: "it belongs to another log" });
-        }
-        if head.is_none()
-            && self.past.closed.durable <= segment.base
-            && search(&*file, seed, 0, u64::MAX, |header| header.base_offset >= segment.base)
-                .map_err(io("reading"))?
-                .is_none()
-        {
+        let file = self.env.disk.open(&segment.path, how).map_err(io("opening"))?;
+        let head = self.read_head(segment, &*file)?;
+        if head.is_none() && self.never_had_records(segment, &*file).map_err(io("reading"))? {
             return Ok(None);
         }
         segment.set_open_file(Some(Arc::clone(&file)));
         let mut end = self.end_before(segment, head.as_ref(), &*file).map_err(io("reading"))?;
         self.read_batches(segment, &*file, &mut end).map_err(io("reading"))?;
         self.restore_seal(segment, &mut end);
-        if let Some(idle) = self.idle(&end)
-            && file.size().is_ok_and(|size| size == end.at.pos)
-        {
+
+        if let Some(idle) = self.idle(&end).filter(|_| end.is_end_of(&*file)) {
+            // This store has synced all of it.
             end.must_sync_dir = idle.must_sync_dir;
-            return Ok(Some((file, end))); // this store has synced all of it
-        }
-        let is_certain = end.lost_to.is_some() || end.seal == Some(end.at.pos);
-        if self.env.is_read_only {
-            end.uncertain = (!is_certain).then(|| self.uncertain(segment, &end));
-            // The file system may have become read-only because of an error, with bytes in memory only. Some never need a sync.
-            return match file.sync() {
-                Err(error) if error.kind() != io::ErrorKind::InvalidInput => Err(io("syncing")(error)),
-                _ => Ok(Some((file, end))),
-            };
-        }
-        if self.is_as_closed(&end) && file.size().is_ok_and(|size| size == end.at.pos) {
+        } else if self.env.is_read_only {
+            end.uncertain = (!end.is_certain()).then(|| self.uncertain(segment, &end));
+            sync_read_only(&*file).map_err(io("syncing"))?;
+        } else if self.is_as_closed(&end) && end.is_end_of(&*file) {
             end.must_sync_dir = true;
             self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
-            return Ok(Some((file, end)));
+        } else {
+            self.make_durable(segment, &*file, &mut end)?;
         }
+        Ok(Some(Recovered { file, end }))
+    }
+
+    /// `None` if the head is damaged or missing.
+    fn read_head(&self, segment: &Segment, file: &dyn DiskFile) -> Result<Option<SegmentHead>, StoreError> {
+        let path = &segment.path;
+        let bytes = read_exactly(file, 0, HEAD_LEN).map_err(failed("reading the head of", path))?;
+        check_format(path, &bytes)?;
+        let head = SegmentHead::decode(&bytes).filter(|head| head.base == segment.base);
+        if head.as_ref().is_some_and(|head| head.log != self.meta.id) {
+            return Err(StoreError::Damaged { path: path.clone(), what: "it belongs to another log" });
+        }
+        Ok(head)
+    }
+
+    /// Tells a segment whose creation was cut short from one whose head was damaged later.
+    fn never_had_records(&self, segment: &Segment, file: &dyn DiskFile) -> io::Result<bool> {
+        if self.past.closed.durable > segment.base {
+            return Ok(false);
+        }
+        let batch = search(file, &self.meta.id.0, 0, u64::MAX, |header| header.base_offset >= segment.base)?;
+        Ok(batch.is_none())
+    }
+
+    /// What was read after a kill may be in memory only. Nobody may see it before it is on the disk, or a power cut would take it back.
+    fn make_durable(
+        &self,
+        segment: &Segment,
+        file: &dyn DiskFile,
+        end: &mut LogEnd,
+    ) -> Result<(), StoreError> {
+        let io = |action| failed(action, &segment.path);
+        let seed = &self.meta.id.0;
         let mut rewritten = None;
-        if !is_certain {
-            end.pending_tail = self.cut_torn_tail(segment, &*file, end.at)?;
-            let uncertain = self.uncertain(segment, &end);
-            match uncertain.rewrite(&*file, seed) {
+        if !end.is_certain() {
+            end.pending_tail = self.cut_torn_tail(segment, file, end.at)?;
+            // If the earlier process was told of a failed sync, the system takes these pages for written, and a sync alone skips them.
+            let uncertain = self.uncertain(segment, end);
+            match uncertain.rewrite(file, seed) {
+                Ok(()) => rewritten = Some(uncertain),
                 // Reading must be possible on a full disk, and some file systems need space to write a byte again.
                 Err(error) if is_shortage(&error) => end.uncertain = Some(uncertain),
                 Err(error) => return Err(io("rewriting")(error)),
-                Ok(()) => rewritten = Some(uncertain),
             }
         }
-        // What was read may be in memory only. Nobody may see it before it is on disk.
-        let sync = || self.env.journal.sync_segment(self.meta.id, &*file).map_err(io("syncing"));
+        let sync = || self.env.journal.sync_segment(self.meta.id, file).map_err(io("syncing"));
         sync()?;
         if let Some(rewritten) = rewritten
-            && rewritten.confirm(&*file, seed).map_err(io("rewriting"))?
+            && rewritten.confirm(file, seed).map_err(io("rewriting"))?
         {
             sync()?;
         }
+        // The earlier process may have been killed between creating or removing a segment and syncing its name.
         self.env.disk.sync_dir(self.dir).map_err(failed("syncing", self.dir))?;
-        self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
-        Ok(Some((file, end)))
+        self.env.upload(segment, end.at.pos).map_err(io("uploading"))
     }
 
     /// The batches that may not be durable, and the seal: it comes after all records, so no later batch confirms that it is.
@@ -301,23 +347,17 @@ impl Recovery<'_> {
         head: Option<&SegmentHead>,
         file: &dyn DiskFile,
     ) -> io::Result<LogEnd> {
-        let mut end = LogEnd {
-            at: Location { offset: segment.base, pos: head.map_or(0, |head| head.data_start) },
+        let oldest = self.segments.first().map_or(segment.base, |first| first.base);
+        let before = Before {
             previous_crc: head.map_or(0, |head| head.previous_crc),
             last_time: head.map_or(Timestamp::MIN, |head| head.previous_time),
             epochs: head.map_or_else(Epochs::default, |head| head.epochs.clone()),
-            producers: Producers::unknown_before(
-                self.segments.first().map_or(segment.base, |first| first.base),
-            ),
-            last_batch: 0,
-            seal: None,
+            producers: Producers::unknown_before(oldest),
             digest: head.and_then(|head| head.digest),
-            durable: self.past.closed.durable.max(head.and_then(|head| head.lost_to).unwrap_or_default()),
-            lost_to: None,
-            pending_tail: None,
-            uncertain: None,
-            must_sync_dir: false,
         };
+        let start = Location { offset: segment.base, pos: head.map_or(0, |head| head.data_start) };
+        let mut end = LogEnd::at_start(start, before);
+        end.durable = self.past.closed.durable.max(head.and_then(|head| head.lost_to).unwrap_or_default());
         if let Some(head) = head {
             segment.index().start_at(head.data_start);
             if let Some(producers) = head.producers(file)? {
@@ -378,7 +418,8 @@ impl Recovery<'_> {
             };
             let next = next_intact(file, seed, from, at, &mut end.durable)?;
             if end.durable <= at.offset && at.pos > 0 {
-                return Ok(()); // what follows is a torn tail
+                // Nothing from here on is known to have been acknowledged as durable, so this is a torn tail.
+                return Ok(());
             }
             match next {
                 Some((next, _)) if at.pos == 0 && next.offset == at.offset => {
@@ -474,7 +515,9 @@ impl Recovery<'_> {
         }
     }
 
-    fn finish(self, options: LogOptions, file: Arc<dyn DiskFile>, end: LogEnd, is_new: bool) -> Arc<LogCore> {
+    /// Builds the log from what was found.
+    fn finish(self, Recovered { file, end }: Recovered, is_new: bool) -> Arc<LogCore> {
+        let options = self.meta.options;
         let newest = self.segments.last().map_or_else(
             || Arc::new(Segment::new(self.dir, Offset::ZERO)), // unreachable: `begin` and `recover` leave at least one
             Arc::clone,
@@ -483,8 +526,8 @@ impl Recovery<'_> {
         let data_start = head.map_or(0, |head| head.data_start);
         let created = head.map_or(self.meta.created, |head| head.created);
         let size = file.size();
-        let (times, has_own_epoch) =
-            (self.times(&end), self.idle(&end).is_some_and(|idle| idle.has_own_epoch));
+        let times = self.times(&end);
+        let has_own_epoch = self.idle(&end).is_some_and(|idle| idle.has_own_epoch);
         // Closed segments are durable, and so was what was truncated.
         let durable = match &end.uncertain {
             Some(_) => end.durable.max(newest.base).max(self.meta.start).min(end.at.offset),
@@ -517,7 +560,7 @@ impl Recovery<'_> {
             stalled: self.env.is_read_only.then(|| READ_ONLY.into()),
             retry_at: None,
             trim_at: None,
-            unwritten: (Vec::new(), 0),
+            unwritten: Encoded::default(),
             must_roll: false,
             must_sync_dir: end.must_sync_dir,
             torn_tail,
@@ -570,45 +613,16 @@ impl Recovery<'_> {
             log.begin_index();
             locked(&log.writer).segment_size = log.segment_size(&options);
         }
-        let now = log.now();
         if self.env.is_read_only {
             log.enter_cache();
             return log;
         }
-        if !is_state_log {
-            self.env.committer.set_deadline(&log.name, now, self.env.options.until_idle_look(now));
-        }
-        log.see_clock(now);
-        {
-            let mut writer = locked(&log.writer);
-            writer.trim_if_too_many(&log, now);
-            writer.refuse_if_full(&log);
-            writer.arm_timer(&log, now);
-            // Somebody may wait for the records to be durable. The state log keeps the disk space that is left for changes.
-            if writer.is_unproven() && !log.is_state_log() {
-                writer.retry_later(&log, now);
-            }
-        }
-        let room = log.room(&options.retention);
-        locked(&log.state).queue.set_room(room);
-        if options.retention.hold_cursors.is_some() {
-            // Cursors may have released records before the log was closed, or have to be waited for from now on.
-            log.trim_soon();
-        }
-        if let Some(error) = shortage {
-            // Nothing can be written before there is space to set the torn tail aside.
-            let failure = retryable("setting aside the torn tail of")(error);
-            locked(&log.writer).fail(&log, &failure, now);
-        }
+        log.resume_upkeep(&options, shortage);
         if self.past.idle.is_none() {
-            let state = locked(&log.state);
-            tracing::info!(
-                channel = %log.name, path = log.dir, first = state.first().0, next = state.queued.0,
-                epoch = state.epochs.last().0, segments = state.segments.len(), sealed = state.sealed_at.is_some(),
-                durability = %state.durability, "opened a log"
-            );
+            log.tell_opened();
         }
         log.enter_cache();
+        // A truncation saves the new start before it removes segments, and may have been cut short.
         if self.meta.start > Offset::ZERO {
             log.remove_before(self.meta.start);
         }
@@ -617,6 +631,46 @@ impl Recovery<'_> {
 }
 
 impl LogCore {
+    /// Sets the timers and limits of a log that was just opened. `shortage` is the reason why its torn tail is still there.
+    fn resume_upkeep(&self, options: &LogOptions, shortage: Option<io::Error>) {
+        let now = self.now();
+        if !self.is_state_log() {
+            self.env.committer.set_deadline(&self.name, now, self.env.options.until_idle_look(now));
+        }
+        self.see_clock(now);
+
+        let mut writer = locked(&self.writer);
+        writer.trim_if_too_many(self, now);
+        writer.refuse_if_full(self);
+        writer.arm_timer(self, now);
+        // Somebody may wait for the records to be durable. The state log keeps the disk space that is left for changes.
+        if writer.is_unproven() && !self.is_state_log() {
+            writer.retry_later(self, now);
+        }
+        drop(writer);
+
+        let room = self.room(&options.retention);
+        locked(&self.state).queue.set_room(room);
+        if options.retention.hold_cursors.is_some() {
+            // Cursors may have released records before the log was closed, or have to be waited for from now on.
+            self.trim_soon();
+        }
+        if let Some(error) = shortage {
+            // Nothing can be written before there is space to set the torn tail aside.
+            let failure = retryable("setting aside the torn tail of")(error);
+            locked(&self.writer).fail(self, &failure, now);
+        }
+    }
+
+    fn tell_opened(&self) {
+        let state = locked(&self.state);
+        tracing::info!(
+            channel = %self.name, path = self.dir, first = state.first().0, next = state.queued.0,
+            epoch = state.epochs.last().0, segments = state.segments.len(), sealed = state.sealed_at.is_some(),
+            durability = %state.durability, "opened a log"
+        );
+    }
+
     /// Notes whether the clock was changed. Without records since then, nothing else tells when that was.
     pub(super) fn see_clock(&self, now: Timestamp) {
         let changes = {
@@ -628,6 +682,15 @@ impl LogCore {
             // The next commit tries again.
             tracing::debug!(channel = %self.name, error = %failure.source, "cannot save the changes of the clock");
         }
+    }
+}
+
+/// The file system may have become read-only because of an error, with bytes in memory only. Some file systems never need a sync, and
+/// refuse it.
+fn sync_read_only(file: &dyn DiskFile) -> io::Result<()> {
+    match file.sync() {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
     }
 }
 
@@ -653,7 +716,8 @@ fn next_intact(
 /// Reads the headers of a closed segment for epochs, producers and times.
 fn replay(id: &LogId, file: &dyn DiskFile, base: Offset, end: &mut LogEnd) -> io::Result<()> {
     let mut window = Window::new(file, 8 << 10);
-    let (mut pos, mut next) = (HEAD_LEN as u64, base);
+    let mut pos = HEAD_LEN as u64;
+    let mut next = base;
     loop {
         let bytes = window.get(pos, HEADER_LEN + PRODUCER_PREFIX)?;
         let Some(chunk) = bytes.first_chunk::<HEADER_LEN>() else { return Ok(()) };

@@ -104,8 +104,7 @@ impl LogCore {
             let state = locked(&self.state);
             (state.first(), Offset(state.durable.min(state.visible()).0.saturating_sub(keep)))
         };
-        // A log that is too large for its cursors loses whole segments, and no more than it has to.
-        if start <= first || !self.may_remove(retention, start, Cause::Limit { bytes: 0 }) {
+        if start <= first || !self.ask_gate(retention, start, Cause::Surplus).may_remove() {
             return;
         }
         if let Err(error) = self.begin_at(options, start) {
@@ -163,9 +162,12 @@ impl LogCore {
             if !keeps_minimum || !is_unwanted(&candidate) {
                 return at;
             }
-            if later.first().is_some_and(|next| !self.may_remove(retention, next.base, cause(bytes))) {
+            let end = segments[at + 1].base;
+            let verdict = self.ask_gate(retention, end, cause(bytes));
+            if !verdict.may_remove() {
                 return at;
             }
+            self.warn_if_needed(verdict, end);
             if !self.remove_oldest(oldest) {
                 return at;
             }
@@ -210,7 +212,10 @@ impl LogCore {
         }
     }
 
-    /// False if its file, or that of a segment before it, may still exist. Then no newer one may be removed.
+    /// Removes the oldest segment durably. Returns false if its file, or that of a segment before it, may still exist.
+    ///
+    /// No newer one may be removed then. A power cut could otherwise leave a gap in the log, and in a map an old value without the
+    /// deletion that came after it.
     pub(super) fn remove_oldest(&self, oldest: &Arc<Segment>) -> bool {
         let mut unremoved = locked(&self.unremoved);
         if unremoved.as_ref().is_some_and(|segment| !self.remove_file(segment)) {
@@ -224,7 +229,8 @@ impl LogCore {
         }
         debug_assert!(state.segments.len() > 1, "the newest segment is removed");
         state.segments.remove(0);
-        let (first, base) = (state.first(), state.segments[0].base);
+        let first = state.first();
+        let base = state.segments[0].base;
         state.changed(&mut wake);
         drop(state);
         wake_all(wake);

@@ -32,7 +32,7 @@ impl Writer {
         self.retry_at = self.retry_at.map(|at| at.min(soon));
         self.trim_at = self.trim_at.map(|at| at.min(soon));
         if self.sync_due(&log.env).is_some_and(|due| due <= now)
-            && let Err(failure) = self.write(log, &mut Vec::new(), true, now)
+            && let Err(failure) = self.sync_written(log, now)
         {
             return self.fail(log, &failure, now);
         }
@@ -48,7 +48,7 @@ impl Writer {
             }
         }
         if self.trim_at.take_if(|at| *at <= now).is_some()
-            && let Err(failure) = self.write(log, &mut Vec::new(), true, now)
+            && let Err(failure) = self.sync_written(log, now)
         {
             // Only durable records can be truncated.
             return self.fail(log, &failure, now);

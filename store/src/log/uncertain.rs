@@ -53,7 +53,10 @@ impl Uncertain {
         each: impl Fn(&[u8], u64) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut window = Window::new(file, CHUNK);
-        let (mut at, mut pos, mut bytes) = (self.from, self.from.pos, Vec::new());
+        let mut at = self.from;
+        let mut bytes = Vec::new();
+        // The place of `bytes` in the file.
+        let mut pos = at.pos;
         while at.pos < self.end {
             let Checked::Whole(header, _) = check(&mut window, seed, at)? else {
                 let what = format!("the batch at byte {}, which was not synced, has changed", at.pos);

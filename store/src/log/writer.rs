@@ -72,9 +72,9 @@ pub(super) struct Writer {
     pub(super) retry_at: Option<Timestamp>,
     /// When a log with too many records is trimmed.
     pub(super) trim_at: Option<Timestamp>,
-    /// Batches that the last write had no space for, and the bytes that they take in the queue. They come before everything else, at
-    /// the same place.
-    pub(super) unwritten: (Vec<StoredBatch>, usize),
+    /// Batches that the last write had no space for. They come before everything else, at the same place: a part of them may be on the
+    /// disk, and the header of the next batch has their checksum.
+    pub(super) unwritten: Encoded,
     /// The file of a next segment may exist. Nothing may follow in the current one.
     pub(super) must_roll: bool,
     /// The log was opened without a sync. A power cut could bring back a next segment that was removed after a failure, and that
@@ -85,6 +85,31 @@ pub(super) struct Writer {
     /// The end of the log that may be in memory only, because there was no space to write it again when the log was opened. It is
     /// written again before anything else is, and does not count as durable until then.
     pub(super) uncertain: Option<Uncertain>,
+}
+
+/// Batches that have left the queue, and have their final bytes.
+#[derive(Debug, Default)]
+pub(super) struct Encoded {
+    pub(super) batches: Vec<StoredBatch>,
+    /// The room that they still take in the queue. Compression may have made them smaller.
+    pub(super) queued_bytes: usize,
+}
+
+impl Encoded {
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn stored_bytes(&self) -> u64 {
+        self.batches.iter().map(|batch| batch.bytes.len() as u64).sum()
+    }
+}
+
+/// The first batches of a group, for which the newest segment has room.
+#[derive(Default)]
+pub(super) struct Fitting {
+    pub(super) batches: usize,
+    pub(super) bytes: u64,
 }
 
 impl Writer {
@@ -120,20 +145,20 @@ impl Writer {
         self.segment_size.limit(self.written.0.saturating_sub(self.segment.base.0), self.data_start)
     }
 
-    /// How many of `batches` fit into the segment, and their length in bytes. A batch larger than a segment gets its own.
-    pub(super) fn fitting(&self, batches: &[BatchBuilder]) -> (usize, u64) {
+    /// Finds the batches that fit into the segment. One that is larger than a segment gets its own.
+    pub(super) fn fitting(&self, batches: &[BatchBuilder]) -> Fitting {
         let limit = self.segment_limit();
-        let (mut count, mut len) = (0, 0);
+        let mut fitting = Fitting::default();
         for batch in batches {
             let stored = batch.byte_len().next_multiple_of(8) as u64;
-            let end = self.pos + len;
+            let end = self.pos + fitting.bytes;
             if end + stored > limit && end > self.data_start {
                 break;
             }
-            len += stored;
-            count += 1;
+            fitting.batches += 1;
+            fitting.bytes += stored;
         }
-        (count, len)
+        fitting
     }
 
     /// The time when the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.

@@ -12,7 +12,7 @@ use super::Store;
 use super::channel::{Channel, Slot};
 use super::lifetime::{Expiry, Held, IN_USE};
 use crate::StoreError;
-use crate::log::gate::Cause;
+use crate::log::gate::{Cause, Verdict};
 use crate::log::{Log, Reading};
 use crate::sync::locked;
 use crate::table_sizes::table_sizes;
@@ -239,25 +239,34 @@ impl Store {
         if date.is_none_or(|date| date > self.0.env.options.clock.now()) {
             let log = slot.log.clone().map_or_else(|| self.load_for_upkeep(slot), Ok)?;
             let end = log.queued();
-            // A sender may append at any moment, and then the channel is not idle.
-            if !(is_due(slot) && self.may_expire(channel, slot, &log) && log.0.refuse_after(end)) {
+            if !is_due(slot) {
                 return Ok(());
             }
+            let verdict = self.ask_gate(channel, slot, &log);
+            // A sender may append at any moment, and then the channel is not idle.
+            if !verdict.may_remove() || !log.0.refuse_after(end) {
+                return Ok(());
+            }
+            log.0.warn_if_needed(verdict, end);
         }
         tracing::info!(channel = %slot.meta.name, "the channel has expired");
         self.delete_slot(channel, slot)
     }
 
     /// Asks the gate whether an idle channel may go with its records.
-    fn may_expire(&self, channel: &Channel, slot: &mut Slot, log: &Log) -> bool {
+    fn ask_gate(&self, channel: &Channel, slot: &mut Slot, log: &Log) -> Verdict {
         let unused = slot.expiry.as_deref().map(|expiry| self.unused_for(channel, slot, expiry));
         let mut grace = slot.held.take().map(|held| held.grace).unwrap_or_default();
-        let (retention, end) = (log.0.current_meta().options.retention, log.visible());
-        let cause = Cause::Idle { unused: unused.unwrap_or_default(), grace: &mut grace };
-        if log.first() >= end || log.0.may_remove(&retention, end, cause) {
-            return true;
+        let retention = log.0.current_meta().options.retention;
+        let end = log.visible();
+        if log.first() >= end {
+            return Verdict::Remove;
         }
-        slot.held = Some(Box::new(Held { asked: self.reading(), grace }));
-        false
+        let cause = Cause::Idle { unused: unused.unwrap_or_default(), grace: &mut grace };
+        let verdict = log.0.ask_gate(&retention, end, cause);
+        if !verdict.may_remove() {
+            slot.held = Some(Box::new(Held { asked: self.reading(), grace }));
+        }
+        verdict
     }
 }

@@ -23,7 +23,8 @@ pub(super) fn part_of(hash: u64, count: usize) -> usize {
 /// The bytes and bits of a hash in a filter of `len` bytes.
 #[inline]
 fn bits(hash: u64, len: usize) -> impl Iterator<Item = (usize, u8)> {
-    let (block, mixed) = (part_of(hash, len / BLOCK) * BLOCK, hash.wrapping_mul(MIX));
+    let block = part_of(hash, len / BLOCK) * BLOCK;
+    let mixed = hash.wrapping_mul(MIX);
     (0..8).map(move |word| {
         let bit = (mixed >> (24 + 5 * word)) as usize & 31;
         (block + 4 * word + bit / 8, 1 << (bit % 8))

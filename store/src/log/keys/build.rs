@@ -9,6 +9,7 @@ use netchan_proto::Offset;
 use netchan_proto::batch::compression::CompressionError;
 use netchan_proto::batch::{Batch, BatchError, BatchHeader, BatchKind, HEADER_LEN, header_crc};
 
+use super::Saving;
 use super::file::{self, HEAD_LEN, Head};
 use super::reader::Reader;
 use super::run::{Hole, Run, RunState};
@@ -36,7 +37,8 @@ enum Found {
 impl Search<'_> {
     /// Adds records until the index has those before `target`.
     pub(super) fn catch_up(&self, target: Offset) -> Result<(), Stop> {
-        let (index, mut bytes) = (&self.log.keys, 0);
+        let index = &self.log.keys;
+        let mut bytes = 0;
         while index.end() < target {
             if bytes >= STEP {
                 return Err(Stop::Later);
@@ -48,6 +50,7 @@ impl Search<'_> {
             if !index.is_on() {
                 return Err(Stop::Later);
             }
+            // Another search may have added them while this one waited for the lock.
             if index.end() < target {
                 let read = self.advance()?;
                 let _ = index.backlog.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
@@ -65,7 +68,8 @@ impl Search<'_> {
 
     /// Begins a run, or adds a piece to the last one. Returns the bytes that were read.
     fn advance(&self) -> Result<u64, Stop> {
-        let (index, first) = (&self.log.keys, locked(&self.log.state).first());
+        let index = &self.log.keys;
+        let first = locked(&self.log.state).first();
         let extent = self.log.extent(index.end().max(first))?;
         let last = index.runs().last().cloned();
         let mut start = None;
@@ -76,7 +80,8 @@ impl Search<'_> {
                 drop(state);
                 return self.extend(&run, &extent);
             }
-            (state.is_closed, start) = (true, is_of_segment.then_some(state.span.end));
+            state.is_closed = true;
+            start = is_of_segment.then_some(state.span.end);
         }
         self.block()?;
         self.begin_run(&extent, start).map(|()| 0)
@@ -84,7 +89,8 @@ impl Search<'_> {
 
     /// Adds a run that begins at `start`, or with its segment.
     fn begin_run(&self, extent: &Extent, start: Option<Location>) -> Result<(), Stop> {
-        let (log, segment) = (self.log, &extent.segment);
+        let log = self.log;
+        let segment = &extent.segment;
         let head = segment.head(&*log.env.disk).map_err(|error| log.read_error(segment, error))?;
         // Without a head, the bytes at the beginning look like damage, and the first batch is found behind it.
         let first =
@@ -94,13 +100,16 @@ impl Search<'_> {
         let saved = if is_lost { None } else { self.saved_head(&run, extent)? };
         let mut state = run.lock();
         if let Some(saved) = saved {
-            (state.span, state.head, state.is_closed) = (saved.span, Some(saved), true);
+            state.span = saved.span;
+            state.head = Some(saved);
+            state.is_closed = true;
         } else {
             state.table = Some(Arc::new(Table::new(first)));
         }
         if is_lost {
             state.hole = Some(Hole { from: first.offset, to: extent.end, is_declared: true });
-            (state.span.end.offset, state.is_closed) = (extent.end, true);
+            state.span.end.offset = extent.end;
+            state.is_closed = true;
         }
         let end = state.span.end.offset;
         drop(state);
@@ -108,9 +117,10 @@ impl Search<'_> {
         let is_first = runs.is_empty();
         *runs = runs.iter().cloned().chain([run]).collect();
         drop(runs);
+        // This comes after the run is in the list, since a search that sees the new end relies on finding it there.
         log.keys.end.store(end.0, Ordering::Release);
-        if let Ok(mut has_failed) = log.keys.saving.try_lock() {
-            *has_failed = false;
+        if let Ok(mut saving) = log.keys.saving.try_lock() {
+            *saving = Saving::On;
         }
         if is_first {
             // An earlier release removes segments without these files.
@@ -119,11 +129,13 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// The head of the run's file, if the segment still has the batches for which it was written.
+    /// The head of the run's file, if the segment still has the batches for which it was written. A power cut may have taken those
+    /// and left the file, and other records may have their offsets now.
     fn saved_head(&self, run: &Arc<Run>, extent: &Extent) -> Result<Option<Head>, Stop> {
         let read = || -> io::Result<Option<Head>> {
             let file = self.log.env.disk.open(&self.key_path(run), Open::Read)?;
-            let (len, bytes) = (file.size()?, Reader::new(file, true).get(0, HEAD_LEN, 0)?);
+            let len = file.size()?;
+            let bytes = Reader::new(file, true).get(0, HEAD_LEN, 0)?;
             Ok(Head::decode(&bytes, len, self.log.id, run.first))
         };
         let Some(head) = read().ok().flatten().filter(|head| head.span.end.offset <= extent.end) else {
@@ -146,7 +158,9 @@ impl Search<'_> {
         if left > MAX_AT_ONCE {
             self.block()?;
         }
-        let (mut reader, mut at, ahead) = (self.segment(run)?, start, left.min(PIECE) as usize);
+        let mut reader = self.segment(run)?;
+        let ahead = left.min(PIECE) as usize;
+        let mut at = start;
         while at.offset < extent.end && at.pos - start.pos < PIECE {
             let found = self.next(run, &mut reader, extent, at, ahead)?;
             let mut state = run.lock();
@@ -161,10 +175,13 @@ impl Search<'_> {
                 }
             };
             if let Found::Batch(batch) = &found {
-                (span.last_pos, span.last_crc) = (at.pos, header_crc(batch.stored()));
+                span.last_pos = at.pos;
+                span.last_crc = header_crc(batch.stored());
             }
-            (span.end, at) = (next, next);
-            state.is_closed = state.is_full() || (extent.end_pos == u64::MAX && at.offset >= extent.end);
+            at = next;
+            span.end = at;
+            let ends_closed_segment = extent.end_pos == u64::MAX && at.offset >= extent.end;
+            state.is_closed = state.is_full() || ends_closed_segment;
             run.charge(&mut state);
             self.log.keys.end.store(at.offset.0, Ordering::Release);
             if state.is_closed {
@@ -182,17 +199,22 @@ impl Search<'_> {
         let building = locked(&self.log.keys.building);
         let end = run.lock().span.end;
         let extent = Extent { segment: Arc::clone(&run.segment), end: end.offset, end_pos: end.pos };
-        let (mut table, mut hole, mut at) = (Table::new(run.first), None, run.first);
+        let mut table = Table::new(run.first);
+        let mut hole = None;
+        let mut at = run.first;
         let mut reader = self.segment(run)?;
         while at.offset < end.offset && at.pos < end.pos {
             let found = self.next(run, &mut reader, &extent, at, (end.pos - at.pos).min(PIECE) as usize)?;
             at =
                 self.add(Some(&mut table), &mut hole, at, &found).map_err(|error| self.failed(run, error))?;
         }
-        let (table, mut state) = (Arc::new(table), run.lock());
-        (state.table, state.hole) = (Some(Arc::clone(&table)), hole.or(state.hole));
+        let table = Arc::new(table);
+        let mut state = run.lock();
+        state.table = Some(Arc::clone(&table));
+        state.hole = hole.or(state.hole);
         run.charge(&mut state);
-        drop((state, building));
+        drop(state);
+        drop(building);
         self.log.env.key_memory.shrink(run, self.now);
         Ok(table)
     }
@@ -229,23 +251,15 @@ impl Search<'_> {
         at: Location,
         found: &Found,
     ) -> io::Result<Location> {
-        let (next, is_intact) = match (found, table) {
-            (Found::Damage(next), _) => (*next, next.offset == at.offset),
-            (Found::Batch(batch), None) => (at.after(batch.header()), true),
-            (Found::Batch(batch), Some(table)) => {
-                let (mut records, len) = (batch.records(), batch.stored().len());
-                while let Some(record) = records.next_if(|_, _| true) {
-                    if let Some(key) = record.key() {
-                        table.add(
-                            &Key::new(self.log.id, key),
-                            Place { offset: record.offset, pos: at.pos, len },
-                        );
-                    }
-                }
-                let rest = records.next().and_then(Result::err);
-                rest.map_or(Ok(()), check_codec)?;
-                (at.after(batch.header()), rest.is_none())
-            }
+        let next = match found {
+            Found::Batch(batch) => at.after(batch.header()),
+            Found::Damage(next) => *next,
+        };
+        let is_intact = match (found, table) {
+            // A damaged head of a segment hides no record.
+            (Found::Damage(_), _) => next.offset == at.offset,
+            (Found::Batch(batch), Some(table)) => self.add_keys(table, at, batch)?,
+            (Found::Batch(_), None) => true,
         };
         if !is_intact {
             let from = hole.map_or(at.offset, |hole| hole.from);
@@ -254,14 +268,28 @@ impl Search<'_> {
         Ok(next)
     }
 
+    /// Returns false if some of the batch's records cannot be decoded.
+    fn add_keys(&self, table: &mut Table, at: Location, batch: &Batch) -> io::Result<bool> {
+        let len = batch.stored().len();
+        let mut records = batch.records();
+        while let Some(record) = records.next_if(|_, _| true) {
+            if let Some(key) = record.key() {
+                table.add(&Key::new(self.log.id, key), Place { offset: record.offset, pos: at.pos, len });
+            }
+        }
+        let Some(Err(error)) = records.next() else { return Ok(true) };
+        check_codec(error)?;
+        Ok(false)
+    }
+
     /// Drops the runs of removed segments, and moves the tables of closed runs into files.
     pub(super) fn save_runs(&self) {
         let index = &self.log.keys;
-        let Ok(mut has_failed) = index.saving.try_lock() else { return };
-        let (oldest, may_write) = {
-            let state = locked(&self.log.state);
-            (state.segments[0].base, state.check_index().is_ok() && !self.log.env.is_read_only)
-        };
+        let Ok(mut saving) = index.saving.try_lock() else { return };
+        let state = locked(&self.log.state);
+        let oldest = state.segments[0].base;
+        let may_write = state.check_index().is_ok() && !self.log.env.is_read_only;
+        drop(state);
         let runs = {
             let mut runs = locked(&index.runs);
             if runs.first().is_some_and(|run| run.segment.base < oldest) {
@@ -269,33 +297,41 @@ impl Search<'_> {
             }
             Arc::clone(&runs)
         };
-        for run in runs.iter().filter(|_| may_write) {
-            if !*has_failed && let Err(error) = self.save(run) {
+        if !may_write || *saving == Saving::Failed {
+            return;
+        }
+        for run in runs.iter() {
+            if let Err(error) = self.save(run) {
                 tracing::debug!(channel = %self.log.name, %error, "cannot write a file of the index; keeping it in memory");
                 let _ = self.log.env.disk.remove_file(&self.key_path(run));
-                *has_failed = true;
+                *saving = Saving::Failed;
+                return;
             }
         }
     }
 
     fn save(&self, run: &Arc<Run>) -> io::Result<()> {
-        let (span, table) = match &*run.lock() {
-            RunState { is_closed: true, hole: None, head: None, table: Some(table), span, .. } => {
-                (*span, Arc::clone(table))
-            }
-            _ => return Ok(()),
+        let state = run.lock();
+        let RunState { is_closed: true, hole: None, head: None, table: Some(table), .. } = &*state else {
+            return Ok(());
         };
-        let (disk, path) = (&*self.log.env.disk, self.key_path(run));
+        let table = Arc::clone(table);
+        let span = state.span;
+        drop(state);
         let (head, bytes) = file::encode(self.log.id, span, &table);
         // Records need the last space of the volume more than a cache does. These files stay when their segments are evicted.
         let for_segments = self.log.env.local_size().unwrap_or(0).saturating_mul(2);
         if self.log.env.volume_shortfall(for_segments.saturating_add(bytes.len() as u64)) > 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        let disk = &*self.log.env.disk;
+        let path = self.key_path(run);
         if_found(disk.remove_file(&path))?;
+        // It is not synced. What a power cut leaves of it fails its checksums, and the records are then read again.
         disk.open(&path, Open::CreateNew)?.write_all_at(&[IoSlice::new(&bytes)], 0)?;
         let mut state = run.lock();
-        (state.head, state.table) = (Some(head), None);
+        state.head = Some(head);
+        state.table = None;
         run.charge(&mut state);
         Ok(())
     }

@@ -29,7 +29,8 @@ impl Log {
         if has_unknown(&locked(&self.0.state)) {
             self.sync()?;
         }
-        let (search, since) = (Search::new(&self.0, true), check.since);
+        let search = Search::new(&self.0, true);
+        let since = check.since;
         // No log has this position, so the append gets its conflict like any other, after the check for duplicates.
         let changed = Position { log: LogId::NONE, ..since };
         let keys: Vec<Key<'_>> = check.keys.iter().map(|key| Key::new(self.id(), key)).collect();

@@ -65,7 +65,8 @@ impl Head {
         let (fields, crc) = bytes.first_chunk::<HEAD_LEN>()?.split_last_chunk()?;
         let mut rest = fields.strip_prefix(&MAGIC)?.strip_prefix(&log.0)?;
         let mut location = || Location { offset: Offset(rest.get_u64_le()), pos: rest.get_u64_le() };
-        let (own_first, end) = (location(), location());
+        let own_first = location();
+        let end = location();
         let span = Span { first: own_first, end, last_pos: rest.get_u64_le(), last_crc: rest.get_u32_le() };
         let [pages, filter_len, filter_crc, own_len] = std::array::from_fn(|_| rest.get_u32_le());
         let head = Head {
@@ -142,12 +143,14 @@ pub(super) fn encode(log: LogId, span: Span, table: &Table) -> (Head, Vec<u8>) {
     }
     let mut starts = vec![head.pages_at()];
     for page in 0..pages {
-        starts.push(starts[page] + std::mem::replace(&mut next[page], starts[page]));
+        let size = std::mem::replace(&mut next[page], starts[page]);
+        starts.push(starts[page] + size);
     }
     let mut bytes = vec![0; starts[pages]];
     for (number, entry) in entries.iter().enumerate() {
         bloom::insert(&mut bytes[HEAD_LEN..head.directory_at()], entry.hash);
-        let (name, lists_end) = (table.name(number), bytes.len());
+        let name = table.name(number);
+        let lists_end = bytes.len();
         let mut places = table.packed(number).map(u64::to_le_bytes);
         let newest = places.next().unwrap_or_default();
         places.for_each(|earlier| bytes.extend_from_slice(&earlier));
@@ -166,7 +169,8 @@ pub(super) fn encode(log: LogId, span: Span, table: &Table) -> (Head, Vec<u8>) {
     }
     let mut at = head.directory_at();
     starts.iter().for_each(|start| put(&mut bytes, &mut at, &(*start as u32).to_le_bytes()));
-    (head.filter_crc, head.len) = (crc32c(&bytes[HEAD_LEN..head.directory_at()]), bytes.len());
+    head.filter_crc = crc32c(&bytes[HEAD_LEN..head.directory_at()]);
+    head.len = bytes.len();
     put(&mut bytes, &mut 0, &head.encode(log));
     (head, bytes)
 }
@@ -209,7 +213,8 @@ pub(super) struct Pages {
 
 impl Pages {
     pub(super) fn new(head: Head, file: Arc<dyn DiskFile>, may_block: bool, ahead: usize) -> Pages {
-        let (directory, pages) = (Reader::new(Arc::clone(&file), may_block), Reader::new(file, may_block));
+        let directory = Reader::new(Arc::clone(&file), may_block);
+        let pages = Reader::new(file, may_block);
         Pages { head, directory, pages, ahead, current: None }
     }
 
@@ -218,10 +223,12 @@ impl Pages {
             let mut ends =
                 self.directory.get((self.head.directory_at() + 4 * number) as u64, 8, self.ahead)?;
             let mut word = || ends.try_get_u32_le().map_err(|_| damaged());
-            let (start, end) = (word()?, word()?);
-            let mut page =
-                self.read(start, end.checked_sub(start).filter(|len| *len >= 4).ok_or_else(damaged)?)?;
-            if page.split_off(page.len() - 4).get_u32_le() != self.head.page_crc(number, &page) {
+            let start = word()?;
+            let end = word()?;
+            let len = end.checked_sub(start).filter(|len| *len >= 4).ok_or_else(damaged)?;
+            let mut page = self.read(start, len)?;
+            let crc = page.split_off(page.len() - 4).get_u32_le();
+            if crc != self.head.page_crc(number, &page) {
                 return Err(damaged());
             }
             self.current = Some((number, page));
@@ -233,9 +240,8 @@ impl Pages {
         if u64::from(at) + u64::from(len) > self.head.len as u64 {
             return Err(damaged());
         }
-        Some(self.pages.get(at.into(), len as usize, self.ahead)?)
-            .filter(|bytes| bytes.len() == len as usize)
-            .ok_or_else(damaged)
+        let bytes = self.pages.get(at.into(), len as usize, self.ahead)?;
+        if bytes.len() == len as usize { Ok(bytes) } else { Err(damaged()) }
     }
 
     pub(super) fn find(&mut self, key: &Key<'_>) -> io::Result<Option<Stored>> {
@@ -252,7 +258,8 @@ impl Pages {
 
     /// The keys of all pages, but no further page once there are more than `most`.
     pub(super) fn all(&mut self, most: usize) -> io::Result<Vec<(Vec<u8>, Stored)>> {
-        let (first, mut all) = (self.head.span.first, Vec::new());
+        let first = self.head.span.first;
+        let mut all = Vec::new();
         for number in 0..self.head.pages {
             let mut rest = self.page(number)?;
             while !rest.is_empty() {

@@ -61,15 +61,19 @@ pub(super) fn weight(record: &Record) -> usize {
     2 * RECORD_PREFIX + record.payload.len() + record.key().map_or(0, |key| key.len())
 }
 
+pub(super) struct Estimate {
+    /// The bytes of all batches.
+    pub(super) total: u64,
+    /// About how many of them are live. A wrong figure costs space or work, and never a record.
+    pub(super) live: u64,
+}
+
 impl Search<'_> {
-    /// Returns the bytes of all batches, and about how many of them are live.
-    pub(super) fn live_bytes(&self, view: &View, samples: &mut Samples) -> Result<(u64, u64), Stop> {
+    pub(super) fn estimate(&self, view: &View, samples: &mut Samples) -> Result<Estimate, Stop> {
         let runs = view.runs_from(view.first);
         let ends: Vec<_> = runs.iter().map(|run| run.lock().span.end).collect();
         // A run whose end is damaged has no known length.
-        let len = |at: usize| {
-            Some(ends[at].pos - runs[at].first.pos).filter(|_| ends[at].pos < u64::MAX).unwrap_or(0)
-        };
+        let len = |at: usize| if ends[at].pos == u64::MAX { 0 } else { ends[at].pos - runs[at].first.pos };
         let total: u64 = (0..runs.len()).map(len).sum();
         samples.records.retain(|record| record.offset >= view.first);
         samples.fit(total, index_hash(self.log.id, &view.end.offset.0.to_le_bytes()));
@@ -93,7 +97,7 @@ impl Search<'_> {
         let mut live = samples.records.clone();
         self.retain_live(view, &mut live)?;
         let share = (u128::from(total) * live.len() as u128).checked_div(samples.records.len() as u128);
-        Ok((total, share.map_or(total, |live| live as u64)))
+        Ok(Estimate { total, live: share.map_or(total, |live| live as u64) })
     }
 
     /// The record that has the byte at `pos`, without its payload. The bytes of each batch are shared among its records by their sizes.
@@ -111,13 +115,17 @@ impl Search<'_> {
         let stored = reader.get(at.pos, header.stored_len(), 0).map_err(|error| self.failed(run, error))?;
         let Ok(batch) = Batch::verify_body(header, stored) else { return Ok(None) };
         let records: Vec<Record> = batch.records().map_while(Result::ok).collect();
-        let size = |record: &Record| weight(record) as u64;
-        let mut left =
-            records.iter().map(size).sum::<u64>() * pos.saturating_sub(at.pos) / header.stored_len() as u64;
-        let has_byte = |record: &&Record| left.checked_sub(size(record)).map(|rest| left = rest).is_none();
-        let Some(mut record) = records.iter().find(has_byte).cloned() else { return Ok(None) };
-        record.payload = Bytes::new();
-        Ok(Some(record.detach()))
+        let total: u64 = records.iter().map(|record| weight(record) as u64).sum();
+        let wanted = total * pos.saturating_sub(at.pos) / header.stored_len() as u64;
+        let mut passed = 0;
+        for mut record in records {
+            passed += weight(&record) as u64;
+            if passed > wanted {
+                record.payload = Bytes::new();
+                return Ok(Some(record.detach()));
+            }
+        }
+        Ok(None)
     }
 
     /// Drops the records that delete their key, or whose key has a newer record. Only an earlier release can have stored one without a
@@ -129,6 +137,7 @@ impl Search<'_> {
             .enumerate()
             .filter_map(|(at, record)| Some((at, Key::new(self.log.id, record.key()?))));
         let mut keyed: Vec<_> = keyed.collect();
+        // In the order of their hashes, each file of the index is read once from its start to its end.
         keyed.sort_unstable_by_key(|(_, key)| key.hash);
         let (numbers, keys): (Vec<usize>, Vec<Key<'_>>) = keyed.into_iter().unzip();
         let from = records.first().map_or(Offset::NONE, |record| record.offset);

@@ -135,14 +135,21 @@ struct Places<'a> {
     view: &'a View,
     /// The run that was read last, and its segment.
     segment: Option<(&'a Arc<Run>, Reader)>,
-    /// The rest of the batch that was read last, its end and its epoch.
-    records: Option<(Records, Offset, Epoch)>,
+    open: Option<OpenBatch>,
     batches: usize,
+}
+
+/// The batch that was read last.
+struct OpenBatch {
+    /// Those after the one that was returned.
+    records: Records,
+    end: Offset,
+    epoch: Epoch,
 }
 
 impl<'a> Places<'a> {
     fn new(search: &'a Search<'a>, view: &'a View) -> Places<'a> {
-        Places { search, view, segment: None, records: None, batches: 0 }
+        Places { search, view, segment: None, open: None, batches: 0 }
     }
 
     fn run(&self, place: Place) -> Result<&'a Arc<Run>, Stop> {
@@ -151,7 +158,8 @@ impl<'a> Places<'a> {
 
     /// Reads `len` bytes at the first of these places, and the near ones with it.
     fn bytes(&mut self, places: &[Place], len: usize) -> Result<bytes::Bytes, Stop> {
-        let (run, pos) = (self.run(places[0])?, places[0].pos);
+        let run = self.run(places[0])?;
+        let pos = places[0].pos;
         let reader = match self.segment.take() {
             Some((known, reader)) if Arc::ptr_eq(known, run) => reader,
             _ => self.search.segment(run)?,
@@ -168,7 +176,8 @@ impl<'a> Places<'a> {
         if self.batches > MAX_AT_ONCE {
             self.search.block()?;
         }
-        let (place, bytes) = (places[0], self.bytes(places, places[0].len)?);
+        let place = places[0];
+        let bytes = self.bytes(places, place.len)?;
         let has_record = |batch: &Batch| {
             (batch.header().base_offset..batch.header().next_offset()).contains(&place.offset)
         };
@@ -178,12 +187,19 @@ impl<'a> Places<'a> {
     /// A copy of the record at the first of these places, since a slice would keep its whole batch in memory.
     fn record(&mut self, places: &[Place]) -> Result<FoundRecord, Stop> {
         let place = places[0];
-        let (mut records, end, epoch) = match self.records.take() {
-            Some(current) if place.offset < current.1 => current,
-            _ => self.batch(places).map(|it| (it.records(), it.header().next_offset(), it.header().epoch))?,
+        let mut open = match self.open.take() {
+            Some(open) if place.offset < open.end => open,
+            _ => {
+                let batch = self.batch(places)?;
+                OpenBatch {
+                    records: batch.records(),
+                    end: batch.header().next_offset(),
+                    epoch: batch.header().epoch,
+                }
+            }
         };
-        while records.next_if(|offset, _| offset < place.offset).is_some() {}
-        let record = match records.next() {
+        while open.records.next_if(|offset, _| offset < place.offset).is_some() {}
+        let record = match open.records.next() {
             Some(Ok(record)) if record.offset == place.offset && record.key().is_some() => record.detach(),
             Some(Err(error)) => match check_codec(error) {
                 Ok(()) => return Err(self.damaged(place)),
@@ -191,8 +207,9 @@ impl<'a> Places<'a> {
             },
             _ => return Err(self.damaged(place)),
         };
-        self.records = Some((records, end, epoch));
-        Ok(FoundRecord::new(record, epoch))
+        let found = FoundRecord::new(record, open.epoch);
+        self.open = Some(open);
+        Ok(found)
     }
 
     fn damaged(&self, place: Place) -> Stop {

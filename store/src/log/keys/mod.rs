@@ -18,7 +18,7 @@
 //! | `run`, `memory` | a run and its caches; the budget for those of all logs |
 //! | `search`, `build` | a search through the runs; adding records to them |
 //! | `lookup`, `condition` | what readers and senders call |
-//! | `live`, `clean`, `pass` | how much of a log is still current; moving that out of the oldest segment; the readers that this waits for |
+//! | `clean`, `live`, `moves`, `pass` | the cleaning; how much of a log is still current; moving that out of the oldest segment; the readers that this waits for |
 //! | `upkeep` | the work in the background |
 //!
 //! Locks are taken in the order cleaner, writer, building, saving, run, state. Nobody opens a file while it holds the lock of a run, since
@@ -32,6 +32,7 @@ mod file;
 mod live;
 mod lookup;
 mod memory;
+mod moves;
 mod pass;
 mod reader;
 mod recent;
@@ -66,8 +67,8 @@ pub(super) struct KeyIndex {
     end: AtomicU64,
     /// Held while records are read for a run, so that two threads never read the same ones.
     building: Mutex<()>,
-    /// Held while files are written. True after a failure, until the next run begins.
-    saving: Mutex<bool>,
+    /// Held while files are written.
+    saving: Mutex<Saving>,
     /// The runs that have files open, the latest last.
     open_runs: Mutex<VecDeque<Weak<Run>>>,
     /// About the bytes that were written since the index last had all records.
@@ -79,6 +80,15 @@ pub(super) struct KeyIndex {
     cleaned_at: AtomicU64,
     cleaner: Mutex<Cleaner>,
     passes: Mutex<Vec<Weak<pass::Progress>>>,
+}
+
+/// Whether closed runs get files.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Saving {
+    #[default]
+    On,
+    /// A file could not be written. None is tried until the next run begins, or each search would try on a full disk.
+    Failed,
 }
 
 impl KeyIndex {
@@ -128,7 +138,8 @@ impl LogCore {
 
     /// Turns the index off, and removes its files. Blocks on the disk.
     pub(crate) fn end_index(&self) {
-        let (_building, _saving) = (locked(&self.keys.building), locked(&self.keys.saving));
+        let _building = locked(&self.keys.building);
+        let _saving = locked(&self.keys.saving);
         locked(&self.state).recent = None;
         self.keys.is_on.store(false, Ordering::Relaxed);
         *locked(&self.keys.runs) = Arc::default();
@@ -154,7 +165,8 @@ impl LogCore {
     fn pause_appends(&self, is_paused: bool) {
         let mut wake = Vec::new();
         let mut state = locked(&self.state);
-        if std::mem::replace(&mut state.queue.is_paused, is_paused) && !is_paused {
+        let was_paused = std::mem::replace(&mut state.queue.is_paused, is_paused);
+        if was_paused && !is_paused {
             state.waiters.capacity.take_all(&mut wake);
         }
         drop(state);

@@ -3,6 +3,8 @@
 //! A reader knows the whole map once it has read without a gap to an end that the log had after its beginning. One that is slower than the
 //! senders would never get there, since the cleaning overtakes it each time. The hold keeps old records on the disk, so it has two limits:
 //! the reader's progress here, and the size of the log in [`clean`](super::clean).
+//!
+//! A hold is in memory only, and no record depends on it. A reader that loses it gets a gap, and the moved values after that.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -57,7 +59,11 @@ impl Drop for Pass {
         locked(&self.log.0.keys.passes).retain(|pass| !pass.ptr_eq(&own));
         // A cleaner that is at work may have seen the hold, and has yet to note that its work stays due.
         let is_cleaning = self.log.0.keys.cleaner.try_lock().is_err();
-        if is_cleaning { self.log.0.schedule_keys() } else { self.log.0.resume_cleaning() }
+        if is_cleaning {
+            self.log.0.schedule_keys();
+        } else {
+            self.log.0.resume_cleaning();
+        }
     }
 }
 

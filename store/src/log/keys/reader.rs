@@ -37,7 +37,8 @@ impl Reader {
         let wanted = len.max(ahead);
         let bytes =
             if self.may_block { read_exactly(&*self.file, pos, wanted)? } else { self.cached(pos, wanted)? };
-        (self.at, self.bytes) = (pos, bytes.into());
+        self.at = pos;
+        self.bytes = bytes.into();
         Ok(self.bytes.slice(..len.min(self.bytes.len())))
     }
 
@@ -45,7 +46,8 @@ impl Reader {
         if len > MAX_AT_ONCE {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let (mut bytes, mut filled) = (vec![0; len], 0);
+        let mut bytes = vec![0; len];
+        let mut filled = 0;
         while filled < len {
             match self.file.try_read_at(&mut bytes[filled..], pos + filled as u64)? {
                 0 => break,

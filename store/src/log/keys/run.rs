@@ -102,13 +102,16 @@ impl Run {
     /// Drops its table and its filter, after the budget has taken it off the list of holders.
     pub(super) fn drop_memory(&self) {
         let mut state = self.lock();
-        (state.table, state.filter, state.is_holder) = (None, None, false);
+        state.table = None;
+        state.filter = None;
+        state.is_holder = false;
         self.memory.change(std::mem::take(&mut state.charged), 0);
     }
 
     pub(super) fn close_files(&self) {
         let mut state = self.lock();
-        (state.key_file, state.segment_file) = (None, None);
+        state.key_file = None;
+        state.segment_file = None;
     }
 }
 

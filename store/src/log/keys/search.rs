@@ -155,12 +155,12 @@ impl<'a> Search<'a> {
 
     /// Brings the index up to the visible end. An answer from less would take a key for absent.
     pub(super) fn view(&self) -> Result<View, Stop> {
-        let (first, end) = {
-            let state = locked(&self.log.state);
-            state.check_index()?;
-            let offset = state.visible();
-            (state.first(), Position { log: self.log.id, epoch: state.epochs.before(offset), offset })
-        };
+        let state = locked(&self.log.state);
+        state.check_index()?;
+        let first = state.first();
+        let offset = state.visible();
+        let end = Position { log: self.log.id, epoch: state.epochs.before(offset), offset };
+        drop(state);
         self.catch_up(end.offset)?;
         let runs = self.log.keys.runs();
         // The cleaner may have moved a record beyond the end, and removed its run.
@@ -188,10 +188,12 @@ impl<'a> Search<'a> {
                 break;
             }
             let ((), hole) = self.read(run, missing.len() > FEW_KEYS, |mut source| {
-                missing
-                    .iter()
-                    .try_for_each(|at| source.newest(&keys[*at], view.end.offset).map(|it| places[*at] = it))
+                for at in &missing {
+                    places[*at] = source.newest(&keys[*at], view.end.offset)?;
+                }
+                Ok(())
             })?;
+            // Damage matters only after the record that was found for a key, since it may hide a newer one.
             let oldest = missing
                 .iter()
                 .map(|at| places[*at].map_or(from, |place: Place| place.offset.max(from)))
@@ -258,7 +260,8 @@ impl<'a> Search<'a> {
         run.touch(self.now);
         let mut state = run.lock();
         if let (None, Some(head)) = (&state.table, state.head) {
-            let (filter, hole) = (state.filter.clone(), state.hole);
+            let filter = state.filter.clone();
+            let hole = state.hole;
             drop(state);
             let ahead = if is_thorough { READ_AHEAD } else { 0 };
             let found = self.filter(run, head, filter).and_then(|filter| {
@@ -279,7 +282,8 @@ impl<'a> Search<'a> {
                 return Ok((found, run.lock().hole));
             }
         };
-        let (found, hole) = (look(Source::Table(table)), state.hole);
+        let found = look(Source::Table(table));
+        let hole = state.hole;
         drop(state);
         Ok((found.map_err(|error| self.failed(run, error))?, hole))
     }
@@ -302,10 +306,12 @@ impl<'a> Search<'a> {
         if is_short_of_files(&error) {
             return Err(self.failed(run, error));
         }
-        let (channel, file) = (&self.log.name, file::name(run.first.offset));
-        tracing::info!(%channel, file, %error, "cannot use a file of the index; reading its records again");
+        let file = file::name(run.first.offset);
+        tracing::info!(channel = %self.log.name, file, %error, "cannot use a file of the index; reading its records again");
         let mut state = run.lock();
-        (state.head, state.filter, state.key_file) = (None, None, None);
+        state.head = None;
+        state.filter = None;
+        state.key_file = None;
         run.charge(&mut state);
         Ok(())
     }
@@ -352,9 +358,11 @@ impl<'a> Search<'a> {
         let mut open = locked(&self.log.keys.open_runs);
         open.retain(|known| known.strong_count() > 0 && !std::ptr::eq(known.as_ptr(), &raw const **run));
         open.push_back(Arc::downgrade(run));
-        let oldest = (open.len() > most).then(|| open.pop_front()?.upgrade()).flatten();
+        let oldest = if open.len() > most { open.pop_front() } else { None };
         drop(open);
-        oldest.inspect(|oldest| oldest.close_files());
+        if let Some(oldest) = oldest.and_then(|oldest| oldest.upgrade()) {
+            oldest.close_files();
+        }
         self.log.enter_cache();
     }
 }

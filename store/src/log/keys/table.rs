@@ -50,7 +50,8 @@ impl Place {
     /// Counts from the beginning of its run.
     #[inline]
     fn pack(self, first: Location) -> u64 {
-        let (offset, pos) = (self.offset.0 - first.offset.0, (self.pos - first.pos) / 8);
+        let offset = self.offset.0 - first.offset.0;
+        let pos = (self.pos - first.pos) / 8;
         debug_assert!(offset < 1 << OFFSET_BITS && pos < 1 << POS_BITS);
         offset | (pos << OFFSET_BITS) | ((self.len as u64 / 8) << (OFFSET_BITS + POS_BITS))
     }
@@ -90,8 +91,14 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn new(first: Location) -> Table {
-        let (entries, names, places, earlier) = Default::default();
-        Table { first, slots: vec![0; MIN_SLOTS], entries, names, places, earlier }
+        Table {
+            first,
+            slots: vec![0; MIN_SLOTS],
+            entries: Vec::new(),
+            names: Vec::new(),
+            places: Vec::new(),
+            earlier: Vec::new(),
+        }
     }
 
     /// The bytes that it has allocated.

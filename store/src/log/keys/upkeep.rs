@@ -33,7 +33,11 @@ impl Log {
     pub(crate) fn clean_before_close(&self) {
         // The queued records may fill a segment, which makes the cleaning due.
         if self.keys() == Keys::Latest && (self.queued() == self.durable() || self.sync().is_ok()) {
-            let _ = (0..PIECES_AT_CLOSE).all(|_| self.0.clean());
+            for _ in 0..PIECES_AT_CLOSE {
+                if !self.0.clean() {
+                    break;
+                }
+            }
         }
     }
 }
@@ -58,7 +62,8 @@ impl LogCore {
     /// Does a share of the work. Returns true if the log has to be queued again.
     pub(in crate::log) fn work_on_keys(&self) -> bool {
         *locked(&self.keys.turn) = Turn::Taken;
-        let (search, backlog) = (Search::new(self, true), &self.keys.backlog);
+        let search = Search::new(self, true);
+        let backlog = &self.keys.backlog;
         let is_cleaning_behind = self.is_cleaning_behind();
         let before = backlog.load(Ordering::Relaxed);
         self.pause_appends(is_cleaning_behind || before > MAX_BACKLOG);
