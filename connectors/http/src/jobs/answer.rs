@@ -16,7 +16,11 @@ use crate::limits::TIMEOUT;
 use crate::response::{JSON, Refusal, Response, typed};
 use crate::stream::Payload;
 
-type Settling = (Id, BoxFuture<'static, Result<(), Error>>);
+/// An answer that the node is storing.
+struct Settling {
+    id: Id,
+    stored: BoxFuture<'static, Result<(), Error>>,
+}
 
 /// An answer that is on its way, unless it had nothing to store or was stale.
 struct Begun {
@@ -38,14 +42,24 @@ struct Status {
     message: Option<String>,
 }
 
-fn describe(stale: Stale) -> (&'static str, Option<String>) {
-    let (status, message) = match stale {
-        Stale::Repeated => ("repeated", "this receipt has settled its job before"),
-        Stale::Pending => ("pending", "an earlier answer with this receipt is not stored yet; ask again"),
-        Stale::Lost => ("lost", "the lease was over, or the node has taken the job back"),
-        Stale::Unknown => ("unknown", "the receipt is of another channel, or from before a restart"),
-    };
-    (status, Some(message.to_owned()))
+impl Status {
+    fn ok(receipt: String) -> Status {
+        Status { receipt, status: "ok", message: None }
+    }
+
+    fn failed(receipt: String, status: &'static str, message: impl Into<String>) -> Status {
+        Status { receipt, status, message: Some(message.into()) }
+    }
+
+    fn stale(receipt: String, stale: Stale) -> Status {
+        let (status, message) = match stale {
+            Stale::Repeated => ("repeated", "this receipt has settled its job before"),
+            Stale::Pending => ("pending", "an earlier answer with this receipt is not stored yet; ask again"),
+            Stale::Lost => ("lost", "the lease was over, or the node has taken the job back"),
+            Stale::Unknown => ("unknown", "the receipt is of another channel, or from before a restart"),
+        };
+        Status::failed(receipt, status, message)
+    }
 }
 
 /// `body` keeps its share of the memory until the results are stored.
@@ -75,27 +89,33 @@ pub(super) async fn run(
 async fn settle(queues: Weak<Queues>, begun: Vec<Begun>, _body: Payload) -> Reply {
     let mut answers = Vec::with_capacity(begun.len());
     for Begun { receipt, settling, fault } in begun {
-        let (status, message) = match settling {
-            Ok(Some((id, settled))) => {
-                let settled = settled.await;
-                if let Some(queues) = queues.upgrade() {
-                    if settled.is_ok() {
-                        queues.table().remove(id)
-                    } else {
-                        queues.table().lose(id)
-                    };
-                }
-                settled.map_or_else(|error| ("lost", Some(error.to_string())), |()| ("ok", None))
-            }
-            Ok(None) => ("ok", None),
-            Err(stale) => describe(stale),
+        let status = match settling {
+            // `ok` waits until the answer is durable. A client that has it may forget the job, which a crash must then not bring back.
+            Ok(Some(settling)) => match finish(&queues, settling).await {
+                Ok(()) => Status::ok(receipt),
+                Err(error) => Status::failed(receipt, "lost", error.to_string()),
+            },
+            Ok(None) => Status::ok(receipt),
+            Err(stale) => Status::stale(receipt, stale),
         };
         answers.push(match fault {
-            Some(fault) => Status { receipt, status: "invalid", message: Some(fault.message().to_owned()) },
-            None => Status { receipt, status, message },
+            Some(fault) => Status::failed(status.receipt, "invalid", fault.message()),
+            None => status,
         });
     }
     Reply { answers }
+}
+
+/// Waits for the node, and notes the outcome for a client that repeats its answer.
+async fn finish(queues: &Weak<Queues>, Settling { id, stored }: Settling) -> Result<(), Error> {
+    let stored = stored.await;
+    if let Some(queues) = queues.upgrade() {
+        match stored {
+            Ok(()) => queues.table().remove(id),
+            Err(_) => queues.table().lose(id),
+        };
+    }
+    stored
 }
 
 fn begin(
@@ -115,6 +135,8 @@ fn begin(
             table.renew(id, lease);
             None
         }
-        Action::Settle(outcome) => table.begin_answer(id).map(|held| (id, held.settle(outcome))),
+        Action::Settle(outcome) => {
+            table.begin_answer(id).map(|held| Settling { id, stored: held.settle(outcome) })
+        }
     })
 }

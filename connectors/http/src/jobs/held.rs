@@ -43,10 +43,12 @@ impl Held {
 
     /// The attempt has failed without an answer. That makes the job dead only if no other job can have been the cause (NC-WRK-084).
     pub(super) fn expire(self) {
-        drop(match self.is_last_attempt && self.is_alone && !self.job.is_lost() {
-            true => self.job.give_up("the lease was over"),
-            false => self.job.later(Duration::ZERO),
-        });
+        let is_to_blame = self.is_last_attempt && self.is_alone && !self.job.is_lost();
+        if is_to_blame {
+            drop(self.job.give_up("the lease was over"));
+        } else {
+            drop(self.job.later(Duration::ZERO));
+        }
     }
 
     /// The time after its lease for which the job stays with its client. By key that must have stopped, and its clock has begun later.

@@ -21,8 +21,11 @@ pub(super) struct Place<'a> {
 impl Places {
     pub(super) fn join(&self) -> Place<'_> {
         let mut places = lock(&self.0);
-        let before = places.last_key_value().inspect(|(_, changed)| changed.notify_one());
-        let number = before.map_or(0, |(number, _)| number + 1);
+        let mut number = 0;
+        if let Some((newest, changed)) = places.last_key_value() {
+            changed.notify_one();
+            number = newest + 1;
+        }
         let changed = Arc::<Notify>::default();
         places.insert(number, Arc::clone(&changed));
         Place { places: self, number, changed }
@@ -51,6 +54,8 @@ impl Drop for Place<'_> {
     fn drop(&mut self) {
         let mut places = lock(&self.places.0);
         places.remove(&self.number);
-        places.last_key_value().inspect(|(_, changed)| changed.notify_one());
+        if let Some((_, changed)) = places.last_key_value() {
+            changed.notify_one();
+        }
     }
 }

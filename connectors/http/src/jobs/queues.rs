@@ -36,9 +36,15 @@ pub(crate) struct Queues {
 
 impl Queues {
     pub(crate) fn start(node: &Node, long_poll: Duration) -> Arc<Queues> {
-        let (stopping, workers, opening, opened, table) = Default::default();
-        let queues =
-            Arc::new(Queues { node: node.clone(), long_poll, stopping, workers, opening, opened, table });
+        let queues = Arc::new(Queues {
+            node: node.clone(),
+            long_poll,
+            stopping: SetOnce::new(),
+            workers: Mutex::default(),
+            opening: tokio::sync::Mutex::default(),
+            opened: Arc::default(),
+            table: Mutex::default(),
+        });
         tokio::spawn(sweep_while_used(Arc::downgrade(&queues), Arc::clone(&queues.opened)));
         queues
     }
@@ -100,7 +106,11 @@ impl Queues {
         expired.into_iter().for_each(Held::expire);
         let has_workers = {
             let mut workers = lock(&self.workers);
-            workers.retain(|_, worker| worker.tidy() || Arc::strong_count(worker) > 1);
+            workers.retain(|_, worker| {
+                worker.return_old_jobs();
+                // A take that waits, or a job that a client has, holds a further reference.
+                worker.was_used_lately() || Arc::strong_count(worker) > 1
+            });
             !workers.is_empty()
         };
         has_workers || !self.table().is_empty()

@@ -2,6 +2,8 @@
 //!
 //! A receipt is the number of one hand-out, and a hash of that number and the channel under a secret of this table. So no receipt of
 //! another channel, or from before a restart, can be taken for one of its own.
+//!
+//! The table is in memory only. A job counts as done when the node has stored its answer, so after a crash all others run again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -28,6 +30,13 @@ pub(super) enum Stale {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(u64);
 
+/// The further jobs that a table can take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Room {
+    pub(super) jobs: usize,
+    pub(super) bytes: usize,
+}
+
 #[derive(Debug)]
 struct Open<J> {
     /// `None` while its answer is being stored.
@@ -50,8 +59,14 @@ pub(super) struct Table<J> {
 
 impl<J> Default for Table<J> {
     fn default() -> Table<J> {
-        let (secret, last, open, bytes, lost, forgotten) = Default::default();
-        Table { secret, last, open, bytes, lost, forgotten }
+        Table {
+            secret: RandomState::new(),
+            last: Id::default(),
+            open: HashMap::new(),
+            bytes: 0,
+            lost: BTreeSet::new(),
+            forgotten: Id::default(),
+        }
     }
 }
 
@@ -60,10 +75,11 @@ impl<J> Table<J> {
         self.open.is_empty()
     }
 
-    /// The number of further jobs that fit, and their bytes. `None` if it is full.
-    pub(super) fn room(&self) -> Option<(usize, usize)> {
-        let room = (MAX_OPEN_JOBS.saturating_sub(self.open.len()), JOB_MEMORY.saturating_sub(self.bytes));
-        (room.0 > 0 && room.1 > 0).then_some(room)
+    /// `None` if it is full.
+    pub(super) fn room(&self) -> Option<Room> {
+        let jobs = MAX_OPEN_JOBS.saturating_sub(self.open.len());
+        let bytes = JOB_MEMORY.saturating_sub(self.bytes);
+        (jobs > 0 && bytes > 0).then_some(Room { jobs, bytes })
     }
 
     /// Begins the lease of a job, and returns its receipt.

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use netchan::workers::Job;
-use netchan::{Epoch, LogId, Position};
+use netchan::{ChannelName, Epoch, LogId, Position, Record};
 use netchan_formats::{Encoder, Escape, Style};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -15,23 +14,45 @@ use super::Call;
 use super::held::Held;
 use super::queues::refusal;
 use super::request::Take;
-use super::worker::{self, FRESH_TIME, Gone, SharedWorker, Stock};
+use super::worker::{self, FRESH_TIME, Gathered, Gone, SharedWorker, Stock};
 use crate::limits::JOB_PAGE;
 use crate::response::{JSON, Refusal, Response, typed};
 
 /// A shorter wait could end before the node has stored that it hands a job out. A client that never waits would then never get one.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
+/// The times by which a take decides how long it waits.
+struct Times {
+    /// The end of the wait that the client has asked for.
+    wanted: Instant,
+    /// The service or the client's token allows no longer wait.
+    latest: Instant,
+    /// The time from which the node has been able to answer.
+    ready: Instant,
+    /// The last time that the node was on its way through delayed jobs.
+    passing: Option<Instant>,
+}
+
+impl Times {
+    fn new(wait: Option<Duration>, longest: Duration) -> Times {
+        let began = Instant::now();
+        let wanted = began + wait.map_or(longest, |wait| wait.min(longest));
+        Times { wanted, latest: began + longest, ready: began, passing: None }
+    }
+
+    /// The end of the next wait for a job.
+    fn until(&self) -> Instant {
+        let able = self.passing.map_or(self.ready, |passing| passing.max(self.ready));
+        self.wanted.max(able + MIN_WAIT).min(self.latest)
+    }
+}
+
 pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusal> {
     let Call { queues, streams, client, name } = call;
-    let (began, longest) = (Instant::now(), queues.long_poll.min(client.time_left()));
+    let mut times = Times::new(take.wait, queues.long_poll.min(client.time_left()));
     let is_stopping = || queues.stopping.initialized() || queues.node.is_shutting_down();
     // A worker may have ended before this request, in a channel that was replaced since. So only the end of a second one counts.
     let mut is_second = false;
-    // The time from which the node has been able to answer.
-    let mut since = began;
-    // The last time that the node was on its way through delayed jobs.
-    let mut passing = None;
     while !is_stopping() {
         queues.table().room().ok_or_else(full)?;
         // A takeover may have ended the first worker.
@@ -39,18 +60,18 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             streams.check_in_service()?;
         }
         let worker = queues.worker(name, &take.settings).await?;
-        since = since.max(worker.ready_at);
-        let wanted = take.wait.map_or(longest, |wait| wait.min(longest));
-        let until = (began + wanted).max(passing.unwrap_or(since).max(since) + MIN_WAIT).min(began + longest);
-        let gather = worker.gather_in_turn(take.max, since + FRESH_TIME, until);
-        let gathered = tokio::select! {
+        times.ready = times.ready.max(worker.ready_at);
+        let until = times.until();
+        let turn = tokio::select! {
             biased;
             _ = queues.stopping.wait() => break,
-            gathered = gather => gathered,
+            turn = worker.gather_in_turn(take.max, times.ready + FRESH_TIME, until) => turn,
         };
         worker.learn_type(&queues.node).await;
+        // The client's token may have lost its rights during the wait.
         call.permit()?;
-        let Some((goes_on, _turn)) = gathered else { return Ok(response(Vec::new(), &[], false)) };
+        let Some(turn) = turn else { return Ok(response(Vec::new(), &[], false)) };
+
         let mut stock = worker.stock();
         // One result that cannot be stored would end the worker, and take the jobs of all clients.
         if let Some(results) = worker.sealed_results.as_ref().filter(|_| stock.has_jobs()) {
@@ -58,33 +79,48 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             queues.forget(&worker);
             return Err(Refusal::conflict(format!("{results} is sealed: delete it to do the jobs again")));
         }
-        let is_empty = matches!(goes_on, Ok(true)) && !stock.has_jobs() && stock.gone.is_empty();
+        let is_running = matches!(turn.gathered, Gathered::Running);
+        let is_empty = is_running && !stock.has_jobs() && stock.gone.is_empty();
         if is_empty
-            && until < began + longest
+            && until < times.latest
             && worker.is_passing_delayed(&queues.node, name, &take.settings.group)
         {
             // The node forgets its way when the worker leaves, so a client that seldom asks would never get beyond them.
-            passing = Some(Instant::now());
+            times.passing = Some(Instant::now());
             continue;
         }
-        if matches!(goes_on, Ok(true)) || !stock.gone.is_empty() {
-            let jobs = hand_out(call, take, &worker, &mut stock, since.elapsed() < FRESH_TIME)?;
-            if jobs.is_empty() && passing.is_some() {
+        // A loss is reported before the end of the worker, or no client would hear of it.
+        if is_running || !stock.gone.is_empty() {
+            let jobs = hand_out(call, take, &worker, &mut stock, times.ready.elapsed() < FRESH_TIME)?;
+            if jobs.is_empty() && times.passing.is_some() {
                 stock.stay_longer();
             }
             return Ok(response(jobs, &std::mem::take(&mut stock.gone), false));
         }
         drop(stock);
+
         queues.forget(&worker);
-        if std::mem::replace(&mut is_second, true) && !is_stopping() {
-            return goes_on.map(|_| response(Vec::new(), &[], true)).map_err(refusal);
+        if is_second && !is_stopping() {
+            return match turn.gathered {
+                Gathered::Failed(error) => Err(refusal(error)),
+                Gathered::Running | Gathered::Finished => Ok(response(Vec::new(), &[], true)),
+            };
         }
+        is_second = true;
     }
     Err(Refusal::unavailable("the node is stopping, and hands out no more jobs"))
 }
 
 fn full() -> Refusal {
     Refusal::busy("clients have too many jobs that are not answered; try again")
+}
+
+/// All that a response says of one job.
+struct Handed {
+    receipt: String,
+    channel: ChannelName,
+    attempt: u32,
+    record: Record,
 }
 
 /// Moves jobs from the stock into the table, and returns them as JSON objects with commas between them.
@@ -96,23 +132,28 @@ fn hand_out(
     is_fresh: bool,
 ) -> Result<Vec<u8>, Refusal> {
     let mut table = call.queues.table();
-    let (count, bytes) = table.room().ok_or_else(full)?;
-    let jobs = stock.take(take, count, bytes.min(JOB_PAGE), is_fresh);
+    let room = table.room().ok_or_else(full)?;
+    let jobs = stock.take(take, room.jobs, room.bytes.min(JOB_PAGE), is_fresh);
     let is_alone = jobs.len() == 1;
-    let insert = |job: Job| {
-        let (record, channel, attempt, len) =
-            ((*job).clone(), job.channel().clone(), job.attempt(), worker::len(&job));
+    let mut handed = Vec::with_capacity(jobs.len());
+    for job in jobs {
+        let record = (*job).clone();
+        let channel = job.channel().clone();
+        let attempt = job.attempt();
+        let len = worker::len(&job);
         let held = Held { job, worker: Arc::clone(worker), is_last_attempt: take.is_last(attempt), is_alone };
-        (table.insert(&call.name, held, len, take.lease), channel, attempt, record)
-    };
-    let handed: Vec<_> = jobs.into_iter().map(insert).collect();
+        // The lease begins before the response is sent, so a job whose response is lost comes again.
+        let receipt = table.insert(&call.name, held, len, take.lease);
+        handed.push(Handed { receipt, channel, attempt, record });
+    }
     // Encoding large jobs takes too long for a lock that all clients need.
     drop(table);
     let mut encoder = Encoder::new(Style::Json, Vec::new(), Escape::Off).with_fields(true, false);
     let mut out = Vec::new();
-    for (receipt, channel, attempt, record) in handed {
+    for Handed { receipt, channel, attempt, record } in handed {
         let unused = || Position { log: LogId::NONE, epoch: Epoch(0), offset: record.offset };
         encoder.push(&mut out, &channel, unused, &record);
+        // The record's object is opened again for the two fields of a job.
         out.truncate(out.len() - "}\n".len());
         let _ = write!(out, r#","attempt":{attempt},"receipt":"{receipt}"}},"#); // writing to a Vec cannot fail
     }

@@ -67,6 +67,21 @@ pub(super) struct Stock {
     stays_until: Instant,
 }
 
+/// The state of the worker after a take has had its turn.
+pub(super) enum Gathered {
+    /// The stock has what came in time, which may be nothing.
+    Running,
+    /// The channel is sealed and all its jobs are done, or the node stops.
+    Finished,
+    Failed(Error),
+}
+
+/// The result of a take's turn. No other take adds to the stock until this is dropped.
+pub(super) struct Turn<'a> {
+    pub(super) gathered: Gathered,
+    _lock: tokio::sync::MutexGuard<'a, ()>,
+}
+
 #[derive(Debug)]
 pub(super) struct Gone {
     pub(super) from: Offset,
@@ -130,12 +145,12 @@ impl SharedWorker {
         most: usize,
         fresh_until: Instant,
         until: Instant,
-    ) -> Option<(Result<bool, Error>, tokio::sync::MutexGuard<'_, ()>)> {
+    ) -> Option<Turn<'_>> {
         let place = self.places.join();
         loop {
             let gathering = async {
-                let turn = timeout_at(until, self.turn.lock()).await.ok()?;
-                Some((self.gather(most, until).await, turn))
+                let lock = timeout_at(until, self.turn.lock()).await.ok()?;
+                Some(Turn { gathered: self.gather(most, until).await, _lock: lock })
             };
             let giving_way = async {
                 sleep_until(fresh_until).await;
@@ -169,8 +184,8 @@ impl SharedWorker {
         self.is_json.get() == Some(&true)
     }
 
-    /// Fills the stock with up to `most` jobs, and waits for the first `until` then. Returns false if the worker has ended. Cancel safe.
-    async fn gather(&self, most: usize, mut until: Instant) -> Result<bool, Error> {
+    /// Fills the stock with up to `most` jobs, and waits for the first `until` then. Cancel safe.
+    async fn gather(&self, most: usize, mut until: Instant) -> Gathered {
         let missing = {
             let stock = self.stock();
             if stock.has_jobs() || !stock.gone.is_empty() {
@@ -183,23 +198,32 @@ impl SharedWorker {
             let mut stock = self.stock();
             match next {
                 Ok(Some(job)) => stock.push(job),
-                Ok(None) => return Ok(false),
+                Ok(None) => return Gathered::Finished,
                 Err(error) => {
-                    let ErrorKind::Gap { from, to, .. } = error.kind() else { return Err(error) };
+                    let ErrorKind::Gap { from, to, .. } = error.kind() else {
+                        return Gathered::Failed(error);
+                    };
                     tracing::error!(%error, "jobs are gone that were not done");
                     stock.gone.push(Gone { from, to, message: error.to_string() });
                 }
             }
             until = until.min(stock.used + LINGER);
         }
-        Ok(true)
+        Gathered::Running
     }
 
-    /// Returns the jobs that have waited too long to the node. Returns true if the worker was used lately.
-    pub(super) fn tidy(&self) -> bool {
+    /// Returns the jobs that have waited too long to the node.
+    pub(super) fn return_old_jobs(&self) {
         let mut stock = lock(&self.stock);
         let old = stock.jobs.partition_point(|(_, came)| came.elapsed() >= STOCK_TIME);
-        stock.jobs.drain(..old).for_each(|(job, _)| drop(job.give_back()));
+        for (job, _) in stock.jobs.drain(..old) {
+            // The answer is sent although nobody waits for it.
+            drop(job.give_back());
+        }
+    }
+
+    pub(super) fn was_used_lately(&self) -> bool {
+        let stock = lock(&self.stock);
         stock.used.elapsed() < IDLE_TIME || Instant::now() < stock.stays_until
     }
 }
@@ -224,19 +248,23 @@ impl Stock {
     pub(super) fn take(&mut self, take: &Take, most: usize, bytes: usize, is_fresh: bool) -> Vec<Job> {
         // If the last attempt of a job that has failed before kills its client, no other job is to die with it.
         let runs_alone = |job: &Job| job.attempt() > 1 && take.is_last(job.attempt());
-        let (mut count, mut used) = (0, 0);
+        let mut count = 0;
+        let mut used = 0;
         for (job, _) in self.jobs.iter().take(most.min(take.max)) {
             if used >= bytes || runs_alone(job) {
                 break;
             }
-            (count, used) = (count + 1, used + len(job));
+            count += 1;
+            used += len(job);
         }
         // The end of this lease would make the job dead. A client that is still there asks again at once, and gets it then.
         let may_die = count <= 1 && self.jobs.front().is_some_and(|(job, _)| take.is_last(job.attempt()));
         if may_die && !is_fresh {
             return Vec::new();
         }
-        self.jobs.drain(..count.max(1).min(self.jobs.len())).map(|(job, _)| job).collect()
+        // The count is 0 if the first job runs alone.
+        let count = count.max(1).min(self.jobs.len());
+        self.jobs.drain(..count).map(|(job, _)| job).collect()
     }
 }
 
