@@ -94,11 +94,6 @@ impl Append {
         self.progress.closes || !self.progress.stream_seq.is_empty()
     }
 
-    /// Returns true if [`run`](Self::run) is cancel safe: the producer's next request finds out whether this one was stored.
-    pub(super) fn is_cancel_safe(&self) -> bool {
-        self.producer.is_some() && !self.is_ordered()
-    }
-
     /// Stores a request that has only records, through the sender of an earlier one. `None` if it needs [`run`](Self::run). Cancel safe.
     pub(super) async fn try_plain(
         &self,

@@ -166,9 +166,6 @@ impl Streams {
 }
 
 async fn store(append: Append, channel: Arc<Channel>, payload: Payload) -> Result<Response, Refusal> {
-    if append.is_cancel_safe() {
-        return in_time(Box::pin(append.run(&channel, &payload))).await;
-    }
     match in_time(append.try_plain(&channel, &payload)).await? {
         Some(response) => Ok(response),
         None => to_the_end(async move { append.run(&channel, &payload).await }).await,
@@ -187,7 +184,8 @@ fn refuse_unsupported(name: &ChannelName, request: &Parts) -> Result<(), Refusal
     Err(Refusal::new(StatusCode::BAD_REQUEST, "unsupported", message))
 }
 
-/// Runs a write of several steps, which a client that disconnects must not interrupt.
+/// Runs a write of several steps, which a client that disconnects must not interrupt. Its jobs on other threads would go on without its
+/// locks, and one that claims a producer would take that away from the client's next request.
 fn to_the_end(
     write: impl Future<Output = Result<Response, Refusal>> + Send + 'static,
 ) -> impl Future<Output = Result<Response, Refusal>> {
