@@ -82,7 +82,7 @@ impl HoldersCore {
                 let before = core
                     .position(&received.channel)
                     .map(|after| Position { offset: received.record.offset, ..after });
-                self.parts[index].head = Some(Head { received, before, arrived: core.last_arrival });
+                self.parts[index].head = Some(Head { received, before, arrived: core.last_arrival() });
             }
         }
         let heads =

@@ -1,11 +1,12 @@
 //! The channels that match, as the node reports them (WATCH, WATCH_ENDS), and where reading begins in each.
 
-use netchan_proto::limits::{MAX_MATCHES, MAX_SLOTS, SLOT_TIME};
+use netchan_proto::limits::{MAX_MATCHES, MAX_SLOTS};
 use netchan_proto::wire::{ChannelEnd, Ends, Watch, Watched};
 use netchan_proto::{ChannelName, Instant, LogId, Start};
 
+use super::listing::Overflow;
 use super::state::{ChannelState, MatchingChannel};
-use super::{MAX_OPENS, PatternCore, Received};
+use super::{PatternCore, Received};
 use crate::client::receiver::options::Next;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
@@ -18,19 +19,22 @@ impl PatternCore {
             return;
         }
         let watch = Watch { pattern: self.watched_pattern() };
-        let previous = self.watch.take();
-        self.has_ends = self.needs_ends();
+        let previous = self.listing.take_stream();
+        let has_ends = self.needs_ends();
+        self.listing.set_has_ends(has_ends);
         let Some(connection) = self.reconnect.connection() else { return };
         if let Some(previous) = previous {
             connection.close_stream(previous);
         }
-        self.watch =
-            if self.has_ends { connection.watch_ends(&watch) } else { connection.watch(&watch) }.ok();
-        if self.watch.is_none() {
-            self.next_turn.get_or_insert(now.plus(SLOT_TIME));
+        let stream = if has_ends { connection.watch_ends(&watch) } else { connection.watch(&watch) };
+        self.listing.begin(stream.ok());
+        if self.listing.is_due() {
+            self.turns.schedule(now);
         }
-        self.is_listing = true;
-        self.channels.values_mut().for_each(|channel| (channel.is_listed, channel.end) = (false, None));
+        for channel in self.channels.values_mut() {
+            channel.is_listed = false;
+            channel.end = None;
+        }
     }
 
     /// A few channels keep their streams, which saves a round trip for each record after a pause.
@@ -40,9 +44,9 @@ impl PatternCore {
 
     pub(super) fn on_watched(&mut self, watched: Watched, now: Instant) {
         if self.announced_slots() > MAX_SLOTS {
-            // Such a node accepts the frames that open the channels it reports: one for the cursor, one for the stream.
             let known = (self.channels.len() + watched.channels.len()).min(self.announced_slots());
-            self.opens_left = (self.opens_left + 2 * watched.channels.len()).min(MAX_OPENS + 2 * known);
+            self.turns.allow_opens(watched.channels.len());
+            self.turns.limit_opens(known);
         }
         self.expect_deletion(); // the node sends this frame for one too
         for created in watched.channels {
@@ -55,7 +59,7 @@ impl PatternCore {
     }
 
     pub(super) fn on_ends(&mut self, ends: &Ends, now: Instant) {
-        self.opens_left = self.opens_left.saturating_add(2 * ends.channels.len());
+        self.turns.allow_opens(ends.channels.len());
         let is_deleted = |end: &ChannelEnd| {
             end.log == LogId::NONE || self.channels.get(&end.name).is_some_and(|known| known.log != end.log)
         };
@@ -63,20 +67,21 @@ impl PatternCore {
             self.expect_deletion();
         }
         ends.channels.iter().for_each(|announced| self.on_announced(announced, now));
-        self.max_active = self.max_active.min(self.announced_slots());
+        let announced = self.announced_slots();
+        self.slots.lower_capacity(announced);
         self.after_announcements(ends.complete, now);
     }
 
     fn on_announced(&mut self, announced: &ChannelEnd, now: Instant) {
-        let (name, log) = (&announced.name, announced.log);
-        if self.has_ends
+        let ChannelEnd { ref name, log, .. } = *announced;
+        if self.listing.has_ends()
             && self.options.follow
             && self.channels.get(name).is_some_and(|channel| channel.log != log)
         {
             self.forget_if_resting(name);
         }
         if log != LogId::NONE
-            && (self.options.follow || !self.is_listed)
+            && (self.options.follow || !self.listing.was_complete())
             && self.options.selects(name)
             && self.claim(name, log)
         {
@@ -109,13 +114,14 @@ impl PatternCore {
     }
 
     fn after_announcements(&mut self, is_complete: bool, now: Instant) {
-        if is_complete && std::mem::take(&mut self.is_listing) {
+        if is_complete && self.listing.complete() {
             self.forget_deleted(now);
             self.forget_saved();
             self.keep_start();
         }
-        if is_complete && !self.is_listed {
-            self.is_listed = true;
+        if is_complete && !self.listing.was_complete() {
+            let is_unmatched = self.channels.is_empty() && !self.options.follow && self.share.is_none();
+            self.listing.complete_first(is_unmatched);
             let saved = self.options.resume.as_mut().map(std::mem::take).unwrap_or_default();
             for (name, position) in saved.iter() {
                 let is_gone = self.channels.get(name).is_none_or(|channel| channel.log != position.log);
@@ -123,14 +129,14 @@ impl PatternCore {
                     self.note_saved_gone(name, *position);
                 }
             }
-            self.is_unmatched = self.channels.is_empty() && !self.options.follow && self.share.is_none();
         }
         self.open_queued(now);
         self.advance_commits(now);
     }
 
     fn on_created(&mut self, name: ChannelName, log: LogId, now: Instant) {
-        let (later_start, known) = (self.later_start(), self.channels.get(&name));
+        let later_start = self.later_start();
+        let known = self.channels.get(&name);
         let is_resting = known.is_some_and(|known| !matches!(known.state, ChannelState::Active(_)));
         let round = if known.is_some_and(|known| known.log == log) { 0 } else { self.next_round() };
         if is_resting && round > 0 {
@@ -147,7 +153,8 @@ impl PatternCore {
                 return;
             }
             Some(channel) => {
-                (channel.log, channel.round) = (log, round);
+                channel.log = log;
+                channel.round = round;
                 channel.log_of_cursor = None;
                 if matches!(channel.state, ChannelState::Queued(Start::Resume(_)) | ChannelState::Idle(_)) {
                     self.events.push(Event::Recreated { channel: name.clone() });
@@ -156,16 +163,14 @@ impl PatternCore {
                     self.queue.push_back(name);
                 }
                 channel.state = ChannelState::Queued(later_start);
-                (channel.has_joined, channel.paused) = (false, None);
+                channel.has_joined = false;
+                channel.paused = None;
                 return;
             }
             None => self.shared_start(&name, log).unwrap_or_else(|| self.start_of(&name, log)),
         };
-        if self.channels.len() >= MAX_MATCHES && !self.has_ends {
-            if self.is_listing {
-                self.has_overflowed = true;
-            } else if !self.has_reported_overflow {
-                // List again: the node does not report when a channel is deleted whose stream has ended.
+        if self.channels.len() >= MAX_MATCHES && !self.listing.has_ends() {
+            if self.listing.on_no_room() {
                 self.begin_watching(now);
             }
             return;
@@ -174,7 +179,7 @@ impl PatternCore {
         if self.stays_connected() && matches!(start, Start::Resume(_)) {
             self.commits.moved.insert(name.clone());
         }
-        let is_initial = !self.is_listed;
+        let is_initial = !self.listing.was_complete();
         self.channels
             .insert(name, MatchingChannel { is_initial, ..MatchingChannel::queued(log, start, round) });
     }
@@ -187,21 +192,24 @@ impl PatternCore {
             self.forget_if_resting(&name);
         }
         let has_room = self.channels.len() < before;
-        if !std::mem::take(&mut self.has_overflowed) {
-            self.has_reported_overflow &= !has_room;
-        } else if has_room {
-            self.begin_watching(now);
-        } else if !std::mem::replace(&mut self.has_reported_overflow, true) {
-            let text = format!(
-                "{} matches more than {MAX_MATCHES} channels: those created later are not received",
-                self.options.pattern
-            );
-            let is_full =
-                |next: &Next<Received>| matches!(next, Next::Error(error) if error.kind() == ErrorKind::Full);
-            if !self.pending.iter().any(is_full) {
-                self.pending.push_back(Next::Error(Error::new(ErrorKind::Full, text)));
-            }
+        match self.listing.take_overflow(has_room) {
+            Overflow::Ignore => {}
+            Overflow::ListAgain => self.begin_watching(now),
+            Overflow::Report => self.report_overflow(),
         }
+    }
+
+    fn report_overflow(&mut self) {
+        let is_full =
+            |next: &Next<Received>| matches!(next, Next::Error(error) if error.kind() == ErrorKind::Full);
+        if self.pending.iter().any(is_full) {
+            return;
+        }
+        let text = format!(
+            "{} matches more than {MAX_MATCHES} channels: those created later are not received",
+            self.options.pattern
+        );
+        self.pending.push_back(Next::Error(Error::new(ErrorKind::Full, text)));
     }
 
     /// Where reading begins in a channel that was not known before.
@@ -216,14 +224,14 @@ impl PatternCore {
                 }
                 // Programs pass no positions in their first run, which has missed nothing.
                 None if positions.is_of_first_run()
-                    && !self.is_listed
+                    && !self.listing.was_complete()
                     && self.options.start != Start::ZERO =>
                 {
                     Start::Earliest
                 }
                 None => Start::ZERO,
             },
-            None if self.is_listed => self.later_start(),
+            None if self.listing.was_complete() => self.later_start(),
             None => self.options.start,
         }
     }

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use netchan_proto::conn::Event as Frame;
-use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{CursorKey, CursorTake, Cursors, Reply, Request, StreamId};
 use netchan_proto::{ChannelName, CursorName, Instant, LogId, Position, Start};
 
 use super::channel_table::ChannelTable;
-use super::state::{ActiveChannel, ChannelState, MatchingChannel};
+use super::slots::Slots;
+use super::state::{ChannelState, MatchingChannel};
 use super::{ChannelPositions, PatternCore, Phase};
 use crate::client::receiver::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::request::next_page;
@@ -133,7 +133,7 @@ impl PatternCore {
         for ((name, log), position) in changed {
             if !self.is_at(&name, position) {
                 self.commits.settled.remove(&name, log);
-                if !self.is_listed || self.channels.contains_key(&name) {
+                if !self.listing.was_complete() || self.channels.contains_key(&name) {
                     self.commits.queue.push_back((name, position));
                 }
             }
@@ -141,7 +141,8 @@ impl PatternCore {
         if !is_small {
             self.uncommitted(); // otherwise every channel that ever had a record would be visited
         }
-        let (settled, checked) = (self.commits.settled.clone(), self.commits.checked.clone());
+        let settled = self.commits.settled.clone();
+        let checked = self.commits.checked.clone();
         if self.commits.queue.is_empty()
             && let Some((name, position)) =
                 settled.in_turn(checked.as_ref()).find(|(name, _)| self.channels.contains_key(*name))
@@ -160,7 +161,7 @@ impl PatternCore {
 
     /// As [`commit`](Self::commit) with the current [`positions`](Self::positions).
     pub fn commit_received(&mut self, now: Instant) {
-        if !self.is_listed {
+        if !self.listing.was_complete() {
             return self.commit(&self.positions(), now);
         }
         let mut positions = self.uncommitted();
@@ -178,8 +179,8 @@ impl PatternCore {
 
     /// The current positions that differ from their cursors. Forgets the other channels that had moved.
     fn uncommitted(&mut self) -> ChannelPositions {
-        let (mut moved, mut positions) =
-            (std::mem::take(&mut self.commits.moved), ChannelPositions::default());
+        let mut moved = std::mem::take(&mut self.commits.moved);
+        let mut positions = ChannelPositions::default();
         moved.retain(|name| {
             let position = self.position(name).filter(|position| !self.is_at(name, *position));
             position.inspect(|position| positions.set(name.clone(), *position)).is_some()
@@ -192,7 +193,7 @@ impl PatternCore {
     /// Returns true if the channel's cursor is known to be at this position.
     fn is_at(&self, name: &ChannelName, position: Position) -> bool {
         let subscription = self.channels.get(name).and_then(|channel| match channel.state {
-            ChannelState::Active(slot) => Some(&self.slots[slot].as_ref()?.subscription),
+            ChannelState::Active(slot) => Some(&self.slots.get(slot)?.subscription),
             _ => channel.paused.as_deref(),
         });
         subscription.is_some_and(|subscription| subscription.is_committed(position))
@@ -203,7 +204,7 @@ impl PatternCore {
         let Some(MatchingChannel { state: ChannelState::Active(slot), .. }) = self.channels.get(name) else {
             return false;
         };
-        self.slots[*slot].as_ref().is_some_and(|channel| channel.is_ready)
+        self.slots.get(*slot).is_some_and(|channel| channel.is_ready)
     }
 
     /// Whether the cursors are known to be at these positions.
@@ -227,7 +228,7 @@ impl PatternCore {
         let mut channels = moved.chain(self.channels.iter());
         let has_log = |position: Position| position.log == log;
         // Programs mostly commit the record that they were given last.
-        let last = self.slots.get(self.last_slot).and_then(Option::as_ref);
+        let last = self.slots.last_given();
         if let Some(last) = last.filter(|last| last.position().is_some_and(has_log)) {
             return Some(&last.name);
         }
@@ -259,7 +260,7 @@ impl PatternCore {
             }
         }
         let is_reading = matches!(self.phase, Phase::Reading);
-        if !self.is_listing || !is_reading {
+        if !self.listing.is_under_way() || !is_reading {
             for (name, log, error) in std::mem::take(&mut self.commits.without_cursor) {
                 if self
                     .channels
@@ -279,7 +280,7 @@ impl PatternCore {
         let is_reading = matches!(self.phase, Phase::Reading);
         let mut unanswered = std::mem::take(&mut self.commits.unanswered);
         // Until the channels are listed, it is not known which were deleted.
-        while (self.is_listed || !is_reading)
+        while (self.listing.was_complete() || !is_reading)
             && !self.commits.awaits_place
             && unanswered.len() < MAX_COMMITS
             && let Some((name, position)) = self.commits.queue.pop_front()
@@ -288,7 +289,7 @@ impl PatternCore {
                 self.subscribe(&name);
             }
             let subscription = subscription_of(&mut self.channels, &mut self.slots, &name);
-            let is_deleted = self.is_listed && subscription.is_none();
+            let is_deleted = self.listing.was_complete() && subscription.is_none();
             let may_commit = |subscription: &&mut ChannelSubscription| {
                 is_reading || !subscription.needs_cursor() || subscription.was_moved()
             };
@@ -314,7 +315,7 @@ impl PatternCore {
     /// next turn.
     pub(super) fn send_commits(&mut self, now: Instant) {
         if self.commits.is_committing() {
-            self.next_turn.get_or_insert(now.plus(SLOT_TIME));
+            self.turns.schedule(now);
         }
         for name in &self.commits.unanswered {
             if let Some(subscription) = subscription_of(&mut self.channels, &mut self.slots, name) {
@@ -325,7 +326,8 @@ impl PatternCore {
 
     /// The connection is gone, and the commits that were sent on it have no outcome yet.
     pub(super) fn forget_commit_requests(&mut self) {
-        (self.commits.search, self.commits.placeholder) = (None, None);
+        self.commits.search = None;
+        self.commits.placeholder = None;
         for name in &self.commits.unanswered {
             if let Some(paused) = self.channels.get_mut(name).and_then(|channel| channel.paused.as_mut()) {
                 paused.on_stream_lost();
@@ -450,12 +452,12 @@ pub(super) fn ends_all(error: &Error) -> bool {
 /// The subscription of a channel, whether it has a slot or not.
 fn subscription_of<'a>(
     channels: &'a mut ChannelTable,
-    slots: &'a mut [Option<ActiveChannel>],
+    slots: &'a mut Slots,
     name: &ChannelName,
 ) -> Option<&'a mut ChannelSubscription> {
     let channel = channels.get_mut(name)?;
     match channel.state {
-        ChannelState::Active(slot) => Some(&mut slots[slot].as_mut()?.subscription),
+        ChannelState::Active(slot) => Some(&mut slots.get_mut(slot)?.subscription),
         _ => channel.paused.as_deref_mut(),
     }
 }

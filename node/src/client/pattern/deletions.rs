@@ -14,7 +14,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{Deletion, Deletions, DeletionsReply, FrameType, Request, StreamId};
 use netchan_proto::{ChannelName, Instant, LogId, NodeId, Offset, Position, Start};
 
@@ -143,7 +142,7 @@ impl PatternCore {
     /// The node has hinted at a deletion. A receiver that is about to end leaves it to its next run, or a steady turnover would keep it
     /// from ending. It still asks about the logs that it finds missing.
     pub(super) fn expect_deletion(&mut self) {
-        if !self.is_listed || (self.options.follow && !self.is_end_time_over) {
+        if !self.listing.was_complete() || (self.options.follow && !self.ending.is_time_over()) {
             self.next_round();
         }
     }
@@ -245,7 +244,11 @@ impl PatternCore {
                 }
                 State::Asking(_) => return,
                 // Until the channels are listed, it is not known which of the positions are in deleted logs.
-                State::Telling { .. } | State::Closing if !self.is_listed || self.is_listing => return,
+                State::Telling { .. } | State::Closing
+                    if !self.listing.was_complete() || self.listing.is_under_way() =>
+                {
+                    return;
+                }
                 State::Telling { missed: missed @ Some(_), .. } => {
                     let (errors, place) = ([deletion::missed(&self.options.pattern)].into(), missed.take());
                     reports.report = Some(Report { errors, log: None, place });
@@ -289,7 +292,7 @@ impl PatternCore {
         };
         match connection.request(Request::Deletions(Deletions::new(pattern, cursor, reports.place))) {
             Ok(stream) => reports.state = State::Asking(stream),
-            Err(_) => drop(self.next_turn.get_or_insert(now.plus(SLOT_TIME))),
+            Err(_) => self.turns.schedule(now),
         }
         !matches!(reports.state, State::Due)
     }

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use netchan_proto::conn::{ConnectionError, Event as Frame};
-use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{ErrorFrame, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogId, Start};
 
 use super::cursors::ends_all;
 use super::state::ActiveChannel;
-use super::{MAX_OPENS, PatternCore, Phase};
+use super::{PatternCore, Phase};
 use crate::client::payloads::Payloads;
 use crate::client::receiver::subscription::StreamFailure;
 use crate::client::reconnect::{Client, Loss, Reconnect};
@@ -27,7 +26,9 @@ impl Client for PatternCore {
             Frame::Ready(peer) => {
                 self.events.push(Event::Connected { node: peer.node });
                 self.connections += 1;
-                (self.opens_left, self.max_active) = (MAX_OPENS, self.announced_slots());
+                self.turns.on_connected();
+                let announced = self.announced_slots();
+                self.slots.set_capacity(announced);
                 self.grant_shared();
                 self.begin_hold(now);
                 if matches!(self.phase, Phase::Reading) {
@@ -35,19 +36,19 @@ impl Client for PatternCore {
                     self.next_round();
                     self.advance_deletions(now);
                     self.begin_watching(now);
-                    self.to_reopen = (0..self.slots.len()).collect();
+                    self.slots.reopen_all();
                     self.open_queued(now);
                 }
                 self.advance_commits(now);
                 self.send_commits(now);
             }
             Frame::GoAway(go_away) => self.events.push(Event::GoingAway { drain: go_away.drain }),
-            Frame::Watched(id, watched) if self.watch == Some(id) => {
+            Frame::Watched(id, watched) if self.listing.is_stream(id) => {
                 self.reconnect.mark_useful(now);
                 self.reconnect.mark_progress();
                 self.on_watched(watched, now);
             }
-            Frame::Ends(id, ends) if self.watch == Some(id) => {
+            Frame::Ends(id, ends) if self.listing.is_stream(id) => {
                 self.reconnect.mark_useful(now);
                 self.reconnect.mark_progress();
                 self.on_ends(&ends, now);
@@ -67,20 +68,17 @@ impl Client for PatternCore {
                 self.on_deletions(None, now);
             }
             Frame::StreamError(id, error)
-                if self.watch == Some(id) || self.commits.is_search(id) || self.asks_for_deletions(id) =>
+                if self.listing.is_stream(id)
+                    || self.commits.is_search(id)
+                    || self.asks_for_deletions(id) =>
             {
                 self.on_watch_error(&error, now);
             }
             frame => {
                 let Some(id) = stream_of(&frame) else { return };
                 let is_answer = matches!(frame, Frame::Reply(..) | Frame::StreamError(..));
-                match self
-                    .index
-                    .streams
-                    .get(&id)
-                    .copied()
-                    .or_else(|| is_answer.then(|| self.taking_slot(id))?)
-                {
+                let slot = self.slots.index().streams.get(&id).copied();
+                match slot.or_else(|| is_answer.then(|| self.slots.taking_cursor(id))?) {
                     Some(slot) => self.on_channel_frame(slot, frame, now),
                     None if is_answer => self.on_commit_frame(id, frame, now),
                     // The stream was closed here.
@@ -130,7 +128,7 @@ impl PatternCore {
     /// For a receiver that reports deletions: looks at the log in a frame before the subscription does. Returns true if it has ended the
     /// channel, because the stream has opened a later log, whose records have to wait for the report.
     fn meets_other_log(&mut self, slot: usize, frame: &Frame, now: Instant) -> bool {
-        let Some(active) = self.slots[slot].as_mut().filter(|_| self.reports.is_some()) else { return false };
+        let Some(active) = self.slots.get_mut(slot).filter(|_| self.reports.is_some()) else { return false };
         let name = active.name.clone();
         match (frame, self.channels.get_mut(&name)) {
             (Frame::Opened(_, opened), Some(channel)) if channel.log != opened.log => {
@@ -153,7 +151,7 @@ impl PatternCore {
             return;
         }
         let is_held = self.hold_stream(slot, &frame);
-        let Some(channel) = &mut self.slots[slot] else { return };
+        let Some(channel) = self.slots.get_mut(slot) else { return };
         let is_progress = matches!(frame, Frame::Progress(..));
         let has_data = matches!(frame, Frame::Data(..) | Frame::Gap(..) | Frame::Truncated(..));
         let opened = match &frame {
@@ -172,8 +170,7 @@ impl PatternCore {
             self.on_stream_failure(slot, failure, now);
         }
         if is_about_cursor {
-            if let Some(channel) =
-                self.slots[slot].as_mut().filter(|channel| channel.subscription.was_moved())
+            if let Some(channel) = self.slots.get_mut(slot).filter(|channel| channel.subscription.was_moved())
             {
                 channel.merge.head = None; // it comes before the cursor's new position, or comes again
             }
@@ -189,10 +186,10 @@ impl PatternCore {
             channel.subscription.receiver.is_end_time_over()
                 || channel.subscription.receiver.has_reached_end()
         };
-        if !is_progress || self.slots[slot].as_ref().is_some_and(has_ended) {
+        if !is_progress || self.slots.get(slot).is_some_and(has_ended) {
             self.make_ready(slot, has_data);
         }
-        self.reindex(slot);
+        self.slots.reindex(slot);
         if is_held {
             self.rest_or_open(slot);
         }
@@ -208,7 +205,7 @@ impl PatternCore {
     /// reading had not begun (`had_position`), it begins where it does in channels that are created later.
     fn on_channel_opened(&mut self, slot: usize, log: LogId, had_position: bool) {
         let later_start = self.later_start();
-        let Some(active) = &mut self.slots[slot] else { return };
+        let Some(active) = self.slots.get_mut(slot) else { return };
         let Some(channel) = self.channels.get_mut(&active.name) else { return };
         channel.is_unavailable = false;
         let has_cursor = active.subscription.begins_at_cursor();
@@ -229,12 +226,13 @@ impl PatternCore {
 
     /// The stream of one channel failed: the other channels go on, unless the peer broke the protocol.
     pub(super) fn on_stream_failure(&mut self, slot: usize, failure: StreamFailure, now: Instant) {
-        let Some(active) = &mut self.slots[slot] else { return };
+        let Some(active) = self.slots.get_mut(slot) else { return };
         match failure {
             StreamFailure::Retryable(why) => {
                 active.subscription.on_stream_lost();
-                (active.retry_pending, active.since) = (true, now);
-                self.next_turn.get_or_insert(now.plus(SLOT_TIME));
+                active.retry_pending = true;
+                active.since = now;
+                self.turns.schedule(now);
                 if let Some(channel) = self.channels.get_mut(&active.name)
                     && !std::mem::replace(&mut channel.is_unavailable, true)
                 {
@@ -259,7 +257,7 @@ impl PatternCore {
 
     /// The node does not list its channels.
     fn on_watch_error(&mut self, error: &ErrorFrame, now: Instant) {
-        self.watch = None;
+        self.listing.take_stream();
         self.commits.search = None;
         let why = Error::refusal(error.code, error.at, &error.text, &self.options.pattern);
         if is_retryable(error) {
@@ -272,19 +270,11 @@ impl PatternCore {
     }
 
     pub(super) fn forget_streams(&mut self) {
-        (self.watch, self.is_listing) = (None, false);
+        self.listing.forget_stream();
         self.forget_commit_requests();
         self.hold.forget_request();
         self.reports.iter_mut().for_each(|reports| reports.forget_request());
-        self.large_batch_slot = None;
-        self.to_reopen.clear();
-        for slot in 0..self.slots.len() {
-            let Some(channel) = &mut self.slots[slot] else { continue };
-            (channel.retry_pending, channel.opened) = (false, None);
-            channel.subscription.receiver.set_allows_large_batch(false);
-            channel.subscription.on_stream_lost();
-            self.reindex(slot);
-        }
+        self.slots.forget_streams();
     }
 }
 

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use netchan_proto::conn::Event as Frame;
-use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{ChannelEnd, FrameType, Reply};
 use netchan_proto::{Instant, Start};
 
@@ -46,8 +45,8 @@ impl PatternCore {
         let Some(channel) = self.channels.get_mut(&announced.name) else { return };
         // Only a stream learns that the time is over at which reading ends.
         let position = announced.position().filter(|_| self.options.until.is_none());
-        (channel.is_listed, channel.end) =
-            (true, position.map(|position| End { position, is_sealed: announced.sealed }));
+        channel.is_listed = true;
+        channel.end = position.map(|position| End { position, is_sealed: announced.sealed });
         if channel.log != announced.log || !self.options.follow {
             return;
         }
@@ -79,7 +78,7 @@ impl PatternCore {
     /// Keeps a channel from opening its stream if `frame` shows its cursor at the end. Returns true if it did, and
     /// [`rest_or_open`](Self::rest_or_open) must follow the frame.
     pub(super) fn hold_stream(&mut self, slot: usize, frame: &Frame) -> bool {
-        let (Frame::Reply(_, Reply::Cursor(cursor)), Some(active)) = (frame, &mut self.slots[slot]) else {
+        let (Frame::Reply(_, Reply::Cursor(cursor)), Some(active)) = (frame, self.slots.get_mut(slot)) else {
             return false;
         };
         let end = self.channels.get(&active.name).and_then(|channel| channel.end);
@@ -92,30 +91,30 @@ impl PatternCore {
     }
 
     pub(super) fn rest_or_open(&mut self, slot: usize) {
-        let Some(active) = &mut self.slots[slot] else { return };
+        let Some(active) = self.slots.get_mut(slot) else { return };
         if self.channels.get(&active.name).is_some_and(|channel| channel.is_at_end(&active.subscription)) {
             return self.rest(slot);
         }
         active.subscription.resume();
-        self.to_reopen.insert(slot);
+        self.slots.reopen(slot);
     }
 
     /// Closes the stream of a channel that has given all its records, now or at a later turn. Returns true if it did.
     pub(super) fn close_if_idle(&mut self, slot: usize, now: Instant) -> bool {
-        let Some(active) = self.slots[slot]
-            .as_ref()
-            .filter(|active| self.has_ends && self.options.follow && !active.is_ready)
+        let Some(active) = self
+            .slots
+            .get(slot)
+            .filter(|active| self.listing.has_ends() && self.options.follow && !active.is_ready)
         else {
             return false;
         };
-        let lingers =
-            active.was_idle && now.since(active.last_record) < LINGER && self.active < self.max_active;
+        let lingers = active.was_idle && now.since(active.last_record) < LINGER && self.slots.has_room();
         // The stream of a sealed channel ends by itself.
         let is_idle = |channel: &MatchingChannel| {
             channel.is_at_end(&active.subscription) && channel.end.is_some_and(|end| !end.is_sealed)
         };
         if lingers || !self.channels.get(&active.name).is_some_and(is_idle) {
-            self.next_turn.get_or_insert(now.plus(SLOT_TIME));
+            self.turns.schedule(now);
             return false;
         }
         self.rest(slot);
@@ -124,7 +123,10 @@ impl PatternCore {
 
     /// Frees the slot of a channel that is at its announced end.
     pub(super) fn rest(&mut self, slot: usize) {
-        let Some(ActiveChannel { name, mut subscription, .. }) = self.free_slot(slot) else { return };
+        let Some(ActiveChannel { name, mut subscription, .. }) = self.slots.remove(slot, &mut self.reconnect)
+        else {
+            return;
+        };
         subscription.pause(&mut self.reconnect);
         let Some((End { position, is_sealed }, channel)) =
             self.channels.get_mut(&name).and_then(|channel| Some((channel.end?, channel)))
@@ -139,8 +141,8 @@ impl PatternCore {
             channel.paused = Some(Box::new(subscription));
         }
         if is_sealed || !self.options.follow {
-            (channel.state, channel.sealed_on) =
-                (ChannelState::Done(Some(position)), is_sealed.then_some(self.connections));
+            channel.state = ChannelState::Done(Some(position));
+            channel.sealed_on = is_sealed.then_some(self.connections);
             self.events.push(Event::Left { channel: name, is_deleted: false });
         } else {
             channel.state = ChannelState::Idle(position);

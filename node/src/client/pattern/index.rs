@@ -1,13 +1,12 @@
 //! Look-ups and totals over the active channels, so that no record, frame or poll has to visit all of them.
 //!
-//! Everything here is derived from the slots. Code that changes a slot calls [`PatternCore::reindex`] afterwards.
+//! Everything here is derived from the slots. Code that changes a slot calls `Slots::reindex` afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, Timestamp};
 
-use super::PatternCore;
 use super::state::ActiveChannel;
 
 /// What the index has of one slot. The default is that of a free one.
@@ -26,7 +25,8 @@ struct Entry {
 
 impl Entry {
     fn of(channel: &ActiveChannel) -> Entry {
-        let (subscription, head) = (&channel.subscription, channel.merge.head.as_ref());
+        let subscription = &channel.subscription;
+        let head = channel.merge.head.as_ref();
         let stream = subscription.receiver.stream_id();
         // What a lost stream has left of a batch is never completed.
         let is_alive = stream.is_some() || channel.is_ready;
@@ -70,7 +70,13 @@ pub(super) struct Index {
 }
 
 impl Index {
-    fn set(&mut self, slot: usize, new: Entry) {
+    /// Returns true if it is up to date with these slots, which are the first ones.
+    pub(super) fn describes<'a>(&self, slots: impl Iterator<Item = Option<&'a ActiveChannel>>) -> bool {
+        slots.zip(&self.entries).all(|(channel, entry)| channel.map(Entry::of).unwrap_or_default() == *entry)
+    }
+
+    pub(super) fn set(&mut self, slot: usize, channel: Option<&ActiveChannel>) {
+        let new = channel.map(Entry::of).unwrap_or_default();
         if self.entries.len() <= slot {
             self.entries.resize_with(slot + 1, Entry::default);
         }
@@ -107,18 +113,5 @@ fn move_key<K: Ord + Clone>(slots: &mut BTreeMap<K, usize>, old: Option<&K>, new
             slots.remove(old);
         }
         slots.extend(new.map(|new| (new.clone(), slot)));
-    }
-}
-
-impl PatternCore {
-    /// Brings the index up to date with a slot.
-    pub(super) fn reindex(&mut self, slot: usize) {
-        self.index.set(slot, self.slots[slot].as_ref().map(Entry::of).unwrap_or_default());
-    }
-
-    /// Whether no call of [`reindex`](Self::reindex) is missing. It looks at a few slots only, and holds when none is ready.
-    pub(super) fn is_indexed(&self) -> bool {
-        let mut slots = self.slots.iter().zip(&self.index.entries).take(8);
-        slots.all(|(channel, entry)| channel.as_ref().map(Entry::of).unwrap_or_default() == *entry)
     }
 }

@@ -9,11 +9,13 @@
 //! | `options` | what to receive, received records |
 //! | `shared_map`, `positions` | positions in several channels, which are cheap to copy and to compare |
 //! | `state`, `channel_table` | what is known about each channel, and which positions have changed |
+//! | `listing` | how far the node has listed the channels |
 //! | `channels` | the matching channels, as the node reports them |
-//! | `slots` | opening streams, and the credit that they share |
+//! | `slots`, `index` | the active channels and their order; look-ups and totals over them |
+//! | `streams` | opening and ending streams, and the credit that they share |
 //! | `idle` | channels that need no stream, in a pattern of many |
-//! | `index` | look-ups and totals over the active channels |
-//! | `turns` | nodes that do not serve a stream for each channel |
+//! | `turns` | retries, the rate of opening, and nodes that do not serve a stream for each channel |
+//! | `ending` | the end time, and the end of all partitions |
 //! | `frames` | frames, and failures of streams and connections |
 //! | `cursors` | commits in several channels, and whether cursors were used before |
 //! | `hold` | the pattern cursor, which holds the channels that are not begun |
@@ -25,10 +27,12 @@ mod channel_table;
 mod channels;
 mod cursors;
 mod deletions;
+mod ending;
 mod frames;
 mod hold;
 mod idle;
 mod index;
+mod listing;
 mod merge;
 mod options;
 mod positions;
@@ -36,28 +40,31 @@ mod share;
 mod shared_map;
 mod slots;
 mod state;
+mod streams;
 mod turns;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::task::Waker;
-use std::time::Duration;
 
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::Connection;
-use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_SLOTS, SLOT_TURN};
-use netchan_proto::wire::{Roles, StreamId};
-use netchan_proto::{ChannelName, CursorName, Instant, Partitions, Pattern, Position, Side, Start};
+use netchan_proto::wire::Roles;
+use netchan_proto::{ChannelName, CursorName, Instant, Pattern, Position, Side, Start};
 
 use self::channel_table::ChannelTable;
 use self::cursors::CursorCommits;
 use self::deletions::DeletionReports;
+use self::ending::Ending;
 use self::hold::Hold;
-use self::index::Index;
+use self::listing::Listing;
+use self::merge::Merge;
 pub use self::options::{MERGE_WINDOW, PatternOptions, Received};
 pub use self::positions::ChannelPositions;
 pub(crate) use self::share::Logs;
 use self::share::Share;
-use self::state::{ActiveChannel, ChannelState, MatchingChannel};
+use self::slots::Slots;
+use self::state::{ChannelState, MatchingChannel};
+use self::turns::Turns;
 use super::receiver::options::Next;
 use crate::client::payloads::Payloads;
 use crate::client::reconnect::{Client, Reconnect};
@@ -68,15 +75,8 @@ use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
 /// Frames that one [`Machine::work`] handles before it yields.
 const WORK_BUDGET: usize = 256;
-/// Channels that may be opened per turn. The peer accepts twice as many frames of this kind.
-const OPENS_PER_TURN: usize = MAX_CONTROL_RATE as usize / 2;
-/// Channels that may be opened at once on a new connection.
-const MAX_OPENS: usize = 4 * OPENS_PER_TURN;
 /// Frames to handle after a channel's turn, so that other channels get records for theirs.
 const FRAMES_PER_TURN: usize = 16;
-/// Channels that ask at once whether their end time is over, and the time until the next ones do.
-const END_CHECKS: usize = 128;
-const END_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 enum Phase {
@@ -92,63 +92,21 @@ pub struct PatternCore {
     reconnect: Reconnect,
     options: PatternOptions,
     events: Events,
-    /// The stream on which the node reports matching channels.
-    watch: Option<StreamId>,
-    /// It reports their ends and their deletion too.
-    has_ends: bool,
-    /// Since the last WATCH the node has not listed all channels that exist.
-    is_listing: bool,
-    /// Since then it listed more channels than can be remembered.
-    has_overflowed: bool,
-    /// How many partitions there are, if the pattern means those of one channel and one of them was read to its end.
-    partitions: Option<Partitions>,
-    /// All channels that existed at the start were listed.
-    is_listed: bool,
-    /// The time is over at which reading ends: channels that are created later have nothing wanted.
-    is_end_time_over: bool,
-    channels: ChannelTable,
-    /// The active channels, by slot.
-    slots: Vec<Option<ActiveChannel>>,
-    free_slots: BTreeSet<usize>,
-    active: usize,
-    /// Channels that the node serves at the same time.
-    max_active: usize,
-    index: Index,
-    /// Slots whose streams are to be opened again.
-    to_reopen: BTreeSet<usize>,
-    /// The slot that has given a record last. Only a hint.
-    last_slot: usize,
-    /// No channel asks about its end time before this.
-    end_checks_from: Instant,
-    /// Slots to ask for records, in turn.
-    ready: VecDeque<usize>,
-    /// Records that the first of them has given in this turn.
-    given_in_turn: usize,
-    /// Channels that wait for a slot.
-    queue: VecDeque<ChannelName>,
-    /// Channels that may still be opened before the next turn.
-    opens_left: usize,
     /// Connections that became ready.
     connections: u64,
-    /// The slot that may receive a batch larger than its window.
-    large_batch_slot: Option<usize>,
-    /// When slots change hands, and failed streams are opened again.
-    next_turn: Option<Instant>,
-    /// When the earliest record has waited long enough for others to merge with.
-    merge_deadline: Option<Instant>,
-    /// When the record had arrived that merging has given last.
-    pub(super) last_arrival: Instant,
-    /// Merging may begin: all channels that existed are open, or as many as can be.
-    can_merge: bool,
-    /// It was reported that more channels match than can be received.
-    has_reported_overflow: bool,
+    listing: Listing,
+    channels: ChannelTable,
+    /// Channels that wait for a slot.
+    queue: VecDeque<ChannelName>,
+    slots: Slots,
+    turns: Turns,
+    merge: Merge,
+    ending: Ending,
     commits: CursorCommits,
     trailing_cursor: Option<CursorName>,
     hold: Hold,
     /// Set if deletions are reported.
     reports: Option<Box<DeletionReports>>,
-    /// No channel has matched, and it does not wait for one. That is an error, which follows the reports of deletions.
-    is_unmatched: bool,
     /// To be given out before anything else.
     pending: VecDeque<Next<Received>>,
     phase: Phase,
@@ -165,38 +123,18 @@ impl PatternCore {
             reconnect: Reconnect::new(node, Roles::RECEIVES).giving_up(options.give_up),
             events: Events::new(&options.pattern, Source::Receiver),
             options,
-            watch: None,
-            has_ends: false,
-            is_listing: false,
-            has_overflowed: false,
-            partitions: None,
-            is_listed: false,
-            is_end_time_over: false,
-            channels: ChannelTable::default(),
-            slots: Vec::new(),
-            free_slots: BTreeSet::new(),
-            active: 0,
-            max_active: MAX_SLOTS,
-            index: Index::default(),
-            to_reopen: BTreeSet::new(),
-            last_slot: 0,
-            end_checks_from: Instant(0),
-            ready: VecDeque::new(),
-            given_in_turn: 0,
-            queue: VecDeque::new(),
-            opens_left: MAX_OPENS,
             connections: 0,
-            large_batch_slot: None,
-            next_turn: None,
-            merge_deadline: None,
-            last_arrival: Instant(0),
-            can_merge: false,
-            has_reported_overflow: false,
+            listing: Listing::default(),
+            channels: ChannelTable::default(),
+            queue: VecDeque::new(),
+            slots: Slots::new(),
+            turns: Turns::new(),
+            merge: Merge::new(),
+            ending: Ending::new(),
             commits: CursorCommits::default(),
             trailing_cursor: None,
             hold: Hold::default(),
             reports: None,
-            is_unmatched: false,
             pending: VecDeque::new(),
             phase: Phase::Reading,
             is_settled: false,
@@ -241,7 +179,7 @@ impl PatternCore {
             if self.is_done() {
                 self.end();
             } else if self.pending.is_empty() && !self.take_frame(now) {
-                debug_assert!(self.is_indexed());
+                debug_assert!(self.slots.is_indexed());
                 self.grant_shared();
                 return Next::Idle;
             }
@@ -251,36 +189,26 @@ impl PatternCore {
     /// The next record, if it has arrived and nothing else is to be done for it. Otherwise call [`next`](Self::next).
     #[inline(always)]
     pub(crate) fn next_view(&mut self, now: Instant) -> Option<(&ChannelName, RecordView<'_>)> {
-        let slot = self.slot_in_turn().filter(|_| self.given_in_turn + 1 < SLOT_TURN)?;
-        let channel = self.slots[slot].as_mut()?;
-        let view = channel.subscription.receiver.next_view()?;
-        self.given_in_turn += 1;
-        channel.last_record = now;
-        Some((&channel.name, view))
+        if self.is_in_turns() { self.slots.next_view(now) } else { None }
     }
 
     /// Adds up to `more` records to a batch of the one that was given out last, as far as the turn of its channel lasts.
     pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize, now: Instant) {
-        let channel = self.slot_in_turn().and_then(|slot| self.slots[slot].as_mut());
-        if let Some(channel) = channel.filter(|channel| channel.name == *batch.channel()) {
-            let more = more.min(SLOT_TURN - self.given_in_turn.max(1));
-            channel.subscription.receiver.fill(batch, more, &mut self.reconnect);
+        if self.is_in_turns() && self.slots.fill(batch, more, &mut self.reconnect) {
             self.count_given(batch.len() - 1, now);
         }
     }
 
-    /// The slot whose records come next, if channels take turns and nothing else is to be given out first.
+    /// Returns true if channels take turns, and nothing else is to be given out before their records.
     #[inline(always)]
-    fn slot_in_turn(&self) -> Option<usize> {
-        let is_next =
-            self.options.merge.is_none() && self.pending.is_empty() && matches!(self.phase, Phase::Reading);
-        self.ready.front().copied().filter(|_| is_next)
+    fn is_in_turns(&self) -> bool {
+        self.options.merge.is_none() && self.pending.is_empty() && matches!(self.phase, Phase::Reading)
     }
 
     /// The position after the last record given out, for each channel in which reading has begun: resume from them later. A
     /// channel that is not among them is then read from its first record on.
     pub fn positions(&self) -> ChannelPositions {
-        let active = self.slots.iter().flatten().map(|channel| &channel.name);
+        let active = self.slots.iter().map(|(_, channel)| &channel.name);
         let own = self.channels.positions(active, |channel| self.position_of(channel));
         let mut positions = match self.options.resume.clone().filter(|positions| !positions.is_empty()) {
             Some(mut positions) => {
@@ -305,7 +233,7 @@ impl PatternCore {
 
     fn position_of(&self, channel: &MatchingChannel) -> Option<Position> {
         match &channel.state {
-            ChannelState::Active(slot) => self.slots[*slot].as_ref()?.position(),
+            ChannelState::Active(slot) => self.slots.get(*slot)?.position(),
             ChannelState::Queued(Start::Resume(position)) | ChannelState::Idle(position) => Some(*position),
             ChannelState::Queued(_) => None,
             ChannelState::Done(position) => *position,
@@ -314,21 +242,14 @@ impl PatternCore {
 
     /// Continues from `start` in all channels, also after the end or an error. What was not given out yet is discarded.
     pub fn seek(&mut self, start: Start, now: Instant) {
-        for channel in self.slots.iter_mut().flatten() {
-            channel.subscription.receiver.close_stream(&mut self.reconnect);
-        }
+        self.slots.clear(&mut self.reconnect);
         self.channels = ChannelTable::default();
-        self.slots.clear();
-        self.free_slots.clear();
-        self.to_reopen.clear();
-        (self.active, self.index) = (0, Index::default());
-        self.ready.clear();
-        self.given_in_turn = 0;
         self.queue.clear();
         self.pending.clear();
-        (self.large_batch_slot, self.merge_deadline) = (None, None);
-        (self.is_listed, self.can_merge, self.has_overflowed, self.is_unmatched) = Default::default();
-        (self.options.start, self.options.resume) = (start, None);
+        self.listing.restart();
+        self.merge.restart();
+        self.options.start = start;
+        self.options.resume = None;
         self.commits = CursorCommits::after_seek();
         self.phase = Phase::Reading;
         self.reconnect.wake_up();
@@ -357,8 +278,8 @@ impl PatternCore {
     pub fn is_settled(&self) -> bool {
         self.is_settled
             || !matches!(self.phase, Phase::Reading)
-            || (self.is_listed
-                && self.index.unsettled == 0
+            || (self.listing.was_complete()
+                && self.slots.index().unsettled == 0
                 && self.commits.placeholder.is_none()
                 && !self.hold.is_asking()
                 && !self.awaits_round())
@@ -366,14 +287,14 @@ impl PatternCore {
 
     /// Returns true if the next channel is opened once the node has listed its deletions.
     fn awaits_round(&self) -> bool {
-        let next = self.queue.front().and_then(|name| self.channels.get(name)).filter(|it| it.is_initial);
+        let next = self.next_queued().filter(|it| it.is_initial);
         // Also without a channel, the first round gives the positions their place.
         self.reports.as_ref().is_some_and(|reports| reports.delays(next.map_or(1, |channel| channel.round)))
     }
 
     /// The next record of the channel whose turn it is.
     fn next_in_turn(&mut self, now: Instant) -> Option<Next<Received>> {
-        while let Some(&slot) = self.ready.front() {
+        while let Some(slot) = self.slots.in_turn() {
             let Some(next) = self.next_of(slot, now) else { continue };
             if let Next::Record(_) = next {
                 self.count_given(1, now);
@@ -385,10 +306,7 @@ impl PatternCore {
 
     /// Counts records of the channel whose turn it is, and ends that turn when it is used up.
     fn count_given(&mut self, records: usize, now: Instant) {
-        self.given_in_turn += records;
-        if self.given_in_turn >= SLOT_TURN {
-            self.given_in_turn = 0;
-            self.ready.rotate_left(1);
+        if self.slots.count_given(records) {
             let frames = (0..FRAMES_PER_TURN).take_while(|_| self.take_frame(now)).count();
             if frames > 0 {
                 self.take_turns(now);
@@ -399,15 +317,12 @@ impl PatternCore {
     /// The next record of one ready channel, or an error to report. `None`: the channel has nothing, and is not ready any more.
     fn next_of(&mut self, slot: usize, now: Instant) -> Option<Next<Received>> {
         let next = loop {
-            let Some(channel) = &mut self.slots[slot] else {
-                self.ready.retain(|&ready| ready != slot);
-                return None;
-            };
+            let channel = self.slots.get_mut(slot)?;
             if let Some(record) = channel.subscription.receiver.next_record(&mut self.reconnect) {
                 break Next::Record(record);
             }
             let advanced = channel.subscription.advance(&mut self.reconnect);
-            self.reindex(slot);
+            self.slots.reindex(slot);
             self.grant_shared();
             match advanced {
                 Ok(None) => {}
@@ -417,9 +332,8 @@ impl PatternCore {
         };
         match next {
             Next::Record(record) => {
-                let channel = self.slots[slot].as_mut()?;
-                (channel.last_record, self.last_slot) = (now, slot);
-                return Some(Next::Record(Received { channel: channel.name.clone(), record }));
+                self.slots.get_mut(slot)?.last_record = now;
+                return self.slots.give(slot, record).map(Next::Record);
             }
             Next::Error(error) => match error.kind() {
                 kind if kind.is_loss() => return Some(Next::Error(error)),
@@ -440,9 +354,9 @@ impl PatternCore {
             },
             Next::Over => self.end_channel(slot, false, now),
             Next::Idle => {
-                self.make_idle(slot);
-                self.reindex(slot);
-                self.update_large_batch_slot(slot);
+                self.slots.make_idle(slot);
+                self.slots.reindex(slot);
+                self.slots.update_large_batch(slot, &mut self.reconnect);
                 if self.close_if_idle(slot, now) {
                     self.open_queued(now);
                 }
@@ -455,7 +369,7 @@ impl PatternCore {
     /// records.
     fn end_channels_without_data(&mut self, now: Instant) {
         while self.pending.is_empty()
-            && let Some(&slot) = self.index.without_data.first()
+            && let Some(&slot) = self.slots.index().without_data.first()
         {
             let next = match self.options.merge {
                 Some(_) => self.fill_head(slot, now),
@@ -465,27 +379,10 @@ impl PatternCore {
         }
     }
 
-    /// When to ask the node next whether the time is over at which reading ends, and for which slot.
-    fn next_end_check(&self) -> Option<(Instant, usize)> {
-        self.index.end_checks.first().map(|&(at, slot)| (at.max(self.end_checks_from), slot))
-    }
-
-    /// That time is over in all channels at once, so the questions are spread out.
-    fn check_end_times(&mut self, now: Instant) {
-        for _ in 0..END_CHECKS {
-            let Some((_, slot)) = self.next_end_check().filter(|(at, _)| *at <= now) else { return };
-            if let Some(channel) = &mut self.slots[slot] {
-                channel.subscription.check_end_time(&mut self.reconnect, now);
-            }
-            self.reindex(slot);
-        }
-        self.end_checks_from = now.plus(END_CHECK_PAUSE);
-    }
-
     fn is_done(&self) -> bool {
-        (!self.options.follow || self.is_end_time_over || self.is_every_partition_over())
-            && self.is_listed
-            && self.active == 0
+        !self.awaits_more_channels()
+            && self.listing.was_complete()
+            && self.slots.active() == 0
             && self.queue.is_empty()
             && self.pending.is_empty()
             && self.commits.search.is_none()
@@ -495,23 +392,23 @@ impl PatternCore {
 
     /// Ends once all is given out.
     fn end(&mut self) {
-        if !self.is_unmatched {
+        if !self.listing.is_unmatched() {
             return self.finish();
         }
         self.fail(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", self.options.pattern)));
     }
 
-    /// Whether all selected partitions of one channel are sealed and received: no others will be created.
-    fn is_every_partition_over(&self) -> bool {
-        self.partitions.filter(|_| self.share.is_none()).is_some_and(|count| {
-            let is_over = |channel: &MatchingChannel| matches!(channel.state, ChannelState::Done(_));
-            self.channels.len() == self.options.selected_of(count) && self.channels.values().all(is_over)
-        })
+    /// Returns true if channels that are created later may have records for it.
+    fn awaits_more_channels(&self) -> bool {
+        if !self.options.follow || self.ending.is_time_over() {
+            return false;
+        }
+        self.share.is_some() || !self.ending.is_every_partition_over(&self.channels, &self.options)
     }
 
     fn finish(&mut self) {
         self.phase = Phase::Over;
-        if let (Some(watch), Some(connection)) = (self.watch.take(), self.reconnect.connection()) {
+        if let (Some(watch), Some(connection)) = (self.listing.take_stream(), self.reconnect.connection()) {
             connection.close_stream(watch);
         }
         if !self.stays_connected() {
@@ -562,15 +459,15 @@ impl Machine for PatternCore {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let next_turn = self.next_turn.filter(|_| self.reconnect.is_up());
-        let end_checks = self.next_end_check().map(|(at, _)| at);
-        let own = self.reconnect.deadline().into_iter().chain(next_turn).chain(self.merge_deadline);
+        let next_turn = self.turns.next().filter(|_| self.reconnect.is_up());
+        let end_checks = self.ending.next_check(&self.slots).map(|(at, _)| at);
+        let own = self.reconnect.deadline().into_iter().chain(next_turn).chain(self.merge.deadline());
         own.chain(end_checks).chain(self.hold.due).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        self.merge_deadline.take_if(|at| *at <= now);
-        self.check_end_times(now);
+        self.merge.handle_timeout(now);
+        self.ending.check_times(&mut self.slots, &mut self.reconnect, now);
         self.take_turns(now);
         if self.hold.due.is_some_and(|due| due <= now) {
             self.renew_hold(now);

@@ -96,12 +96,12 @@ impl PatternCore {
 
     /// Whether the node has listed its channels, and none is to be read.
     pub(crate) fn has_no_channels(&self) -> bool {
-        self.is_listed && self.channels.is_empty()
+        self.listing.was_complete() && self.channels.is_empty()
     }
 
     /// Another node has found that the time is over at which reading ends.
     pub(crate) fn set_end_time_over(&mut self) {
-        self.is_end_time_over = true;
+        self.ending.set_time_over();
     }
 
     /// The name, if all holders of one are meant. It stands for its partitions too.
