@@ -11,7 +11,8 @@ use netchan_proto::{
 
 use super::cache::{LogCache, Usage};
 use super::committer::Committer;
-use super::keys::{KeyIndex, KeyMemory};
+use super::keys::memory::KeyMemory;
+use super::keys::state::KeyIndex;
 use super::pins::RetentionPins;
 use super::segment::Segment;
 use super::state::{Refusal, SpaceLimit, State};

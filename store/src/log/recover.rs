@@ -18,7 +18,7 @@ use super::closed::CloseNote;
 use super::epochs::Epochs;
 use super::handle::{Env, LogCore};
 use super::idle::IdleLog;
-use super::keys::KeyIndex;
+use super::keys::state::KeyIndex;
 use super::log_clock::{self, ClockChange, LogClock, Reading};
 use super::pins::PinnedLog;
 use super::producers::Producers;

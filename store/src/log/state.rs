@@ -13,7 +13,7 @@ use netchan_proto::{
 use super::cache::CountedBytes;
 use super::claims::Claims;
 use super::epochs::{Epochs, number_at};
-use super::keys::Recent;
+use super::keys::recent::Recent;
 use super::log_clock::LogClock;
 use super::producers::Producers;
 use super::queue::BatchQueue;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use netchan_proto::Timestamp;
+use netchan_proto::{Durability, Timestamp};
 
 use super::committer::Timer;
-use super::handle::LogCore;
+use super::handle::{Env, LogCore};
 use super::writer::Writer;
 use crate::Retention;
 use crate::clock::nanos;
@@ -17,8 +17,21 @@ const RETRY: Duration = Duration::from_secs(1);
 const MAX_TRIM_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a log that must leave space free on the volume checks it.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which a log that leaves syncs to the system is synced for its bucket.
+const BUCKET_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Writer {
+    /// The time when the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
+    fn sync_due(&self, env: &Env) -> Option<Timestamp> {
+        let interval = match self.options.durability {
+            Durability::Interval | Durability::Os if env.is_shared => Duration::ZERO,
+            Durability::Interval => self.options.interval,
+            Durability::Os if env.tracker.is_some() => BUCKET_SYNC_INTERVAL,
+            _ => return None,
+        };
+        Some(self.unsynced_since?.plus_nanos(nanos(interval)))
+    }
+
     /// Does what is due at `now`. `timer` is the one that fired.
     pub(super) fn on_timer(&mut self, log: &LogCore, timer: Timer, now: Timestamp) {
         // The timer may have been replaced while it fired. The new one stays.

@@ -2,13 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use netchan_proto::batch::BatchBuilder;
 use netchan_proto::{Digest, Durability, Epoch, Offset, Timestamp};
 
 use super::committer::Timer;
-use super::handle::Env;
 use super::producers::Producers;
 use super::segment::Segment;
 use super::segment_size::SegmentSize;
@@ -17,13 +15,9 @@ use super::tail::StoredBatch;
 use super::torn_tail::TornTail;
 use super::uncertain::Uncertain;
 use crate::LogOptions;
-use crate::clock::nanos;
 use crate::disk::DiskFile;
 use crate::error::{is_short_of_space, is_shortage};
 use crate::link::Ticket;
-
-/// The interval at which a log that leaves syncs to the system is synced for its bucket.
-const BUCKET_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -159,17 +153,6 @@ impl Writer {
             fitting.bytes += stored;
         }
         fitting
-    }
-
-    /// The time when the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
-    pub(super) fn sync_due(&self, env: &Env) -> Option<Timestamp> {
-        let interval = match self.options.durability {
-            Durability::Interval | Durability::Os if env.is_shared => Duration::ZERO,
-            Durability::Interval => self.options.interval,
-            Durability::Os if env.tracker.is_some() => BUCKET_SYNC_INTERVAL,
-            _ => return None,
-        };
-        Some(self.unsynced_since?.plus_nanos(nanos(interval)))
     }
 }
 

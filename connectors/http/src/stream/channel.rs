@@ -7,17 +7,17 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use hyper::StatusCode;
-use netchan::keys::LookupBuilder;
+use netchan::keys::Lookup;
 use netchan::{
     ChannelName, Description, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Note, Offset,
     Position, ProducerId, Receiver, ReceiverBuilder, Sender, SenderBuilder, Settings, Start,
 };
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::disk::Disk;
 use super::headers::MediaType;
-use super::key::Lookups;
+use super::lookups::Lookups;
 use super::notes::{self, Config, Expiry, Progress};
 use super::valid_json::ValidJson;
 use super::writer::{Producer, Writer, Writers};
@@ -130,8 +130,9 @@ impl Channel {
         self.node.receiver(&self.target).from(start).wait(false).give_up_after(PATIENCE)
     }
 
-    pub(super) fn lookup(&self) -> LookupBuilder {
-        self.node.lookup(&self.target).give_up_after(PATIENCE)
+    /// Waits for a turn at the log's lookup handle. See [`Lookups::take`].
+    pub(super) async fn lookup<'a>(&self, state: &'a State) -> Result<(Lookup, SemaphorePermit<'a>), Error> {
+        state.lookups.take(&self.node, || self.node.lookup(&self.target).give_up_after(PATIENCE)).await
     }
 
     /// The position at an offset, with the epoch that a reader would have there.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `headers`, `query`, `upload` | the parts of a request |
 //! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
+//! | `lookups` | the lookup handle of a log, which stays open between requests |
 //! | `valid_json` | which records need no check before they go into an array |
 //! | `channel`, `registry` | that state in memory, and the order of writes |
 //! | `disk` | the threads for calls that block |
@@ -27,6 +28,7 @@ mod filter;
 pub mod fuzzing;
 mod headers;
 mod key;
+mod lookups;
 mod memory;
 mod notes;
 mod query;

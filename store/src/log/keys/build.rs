@@ -9,11 +9,11 @@ use netchan_proto::Offset;
 use netchan_proto::batch::compression::CompressionError;
 use netchan_proto::batch::{Batch, BatchError, BatchHeader, BatchKind, HEADER_LEN, header_crc};
 
-use super::Saving;
 use super::file::{self, HEAD_LEN, Head};
 use super::reader::Reader;
 use super::run::{Hole, Run, RunState};
 use super::search::{Search, Stop};
+use super::state::Saving;
 use super::table::{Key, Place, Table};
 use crate::disk::{Open, if_found};
 use crate::log::read::{Extent, after_damage};
@@ -189,7 +189,7 @@ impl Search<'_> {
             }
         }
         run.touch(self.now);
-        self.log.env.key_memory.shrink(run, self.now);
+        self.log.env.key_memory.shrink(&**run, self.now);
         Ok((at.pos - start.pos).min(STEP))
     }
 
@@ -215,7 +215,7 @@ impl Search<'_> {
         run.charge(&mut state);
         drop(state);
         drop(building);
-        self.log.env.key_memory.shrink(run, self.now);
+        self.log.env.key_memory.shrink(&**run, self.now);
         Ok(table)
     }
 

@@ -27,9 +27,10 @@ use std::sync::atomic::Ordering;
 
 use netchan_proto::Offset;
 
-use super::live::{Estimate, Samples};
+use super::live::Estimate;
 use super::moves::{Piece, move_piece};
 use super::search::{Search, Stop};
+use super::state::Cleaner;
 use crate::LogError;
 use crate::log::gate::Cause;
 use crate::log::handle::{Log, LogCore};
@@ -45,18 +46,6 @@ const HELD_FOR_PASS: u64 = 4;
 const SHORT_SEGMENTS: u64 = 4;
 /// On a short volume, the old records may be this part of the live ones. With more, senders would wait for ever more moves.
 const SHORT_PART: u64 = 8;
-
-/// The progress of the cleaning. It is in memory only, and a start finds all of it out again.
-#[derive(Default)]
-pub(super) struct Cleaner {
-    /// No record before this is live any more.
-    next: Offset,
-    /// The bytes of the log above which senders wait. There is none while the cleaner rests.
-    ceiling: Option<u64>,
-    /// The bytes of the log above which it is cleaned, by the last estimate.
-    target: u64,
-    samples: Samples,
-}
 
 /// The result of one step of the cleaning.
 #[derive(Clone, Copy, PartialEq, Eq)]

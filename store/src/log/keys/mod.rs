@@ -13,12 +13,13 @@
 //!
 //! | files | contents |
 //! |---|---|
+//! | `state` | what a log has in memory for all this |
 //! | `recent` | the keys of the newest records, under the lock of the log's state |
 //! | `table`, `bloom`, `file`, `reader` | the keys of one run in memory and on disk; reading with or without blocking |
 //! | `run`, `memory` | a run and its caches; the budget for those of all logs |
 //! | `search`, `build` | a search through the runs; adding records to them |
 //! | `lookup`, `condition` | what readers and senders call |
-//! | `clean`, `live`, `moves`, `pass` | the cleaning; how much of a log is still current; moving that out of the oldest segment; the readers that this waits for |
+//! | `clean`, `live` with `samples`, `moves`, `pass` | the cleaning; how much of a log is still current; moving that out of the oldest segment; the readers that this waits for |
 //! | `upkeep` | the work in the background |
 //!
 //! Locks are taken in the order cleaner, writer, building, saving, run, state. Nobody opens a file while it holds the lock of a run, since
@@ -31,86 +32,28 @@ mod condition;
 mod file;
 mod live;
 mod lookup;
-mod memory;
+pub(super) mod memory;
 mod moves;
 mod pass;
 mod reader;
-mod recent;
+pub(super) mod recent;
 mod run;
+mod samples;
 mod search;
+pub(super) mod state;
 mod table;
 mod upkeep;
 
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use netchan_proto::{Keys, Offset};
 
-use self::clean::Cleaner;
-pub(super) use self::memory::KeyMemory;
 pub use self::pass::Pass;
-pub(super) use self::recent::Recent;
-use self::run::Run;
-use self::upkeep::Turn;
+use self::recent::Recent;
 use super::handle::{Log, LogCore};
 use super::waiters::wake_all;
-use crate::sync::{Mutex, locked};
-
-/// The index of one log. It has no runs while it is off.
-#[derive(Default)]
-pub(super) struct KeyIndex {
-    is_on: AtomicBool,
-    /// Consecutive, and the oldest first. Only the last one grows. A search clones the list, and needs no lock afterwards.
-    runs: Mutex<Arc<[Arc<Run>]>>,
-    /// The end of the records in `runs`.
-    end: AtomicU64,
-    /// Held while records are read for a run, so that two threads never read the same ones.
-    building: Mutex<()>,
-    /// Held while files are written.
-    saving: Mutex<Saving>,
-    /// The runs that have files open, the latest last.
-    open_runs: Mutex<VecDeque<Weak<Run>>>,
-    /// About the bytes that were written since the index last had all records.
-    backlog: AtomicU64,
-    turn: Mutex<Turn>,
-    /// The log may have enough old records to be cleaned.
-    is_cleaning_due: AtomicBool,
-    /// The visible end when the cleaner last found nothing to do.
-    cleaned_at: AtomicU64,
-    cleaner: Mutex<Cleaner>,
-    passes: Mutex<Vec<Weak<pass::Progress>>>,
-}
-
-/// Whether closed runs get files.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Saving {
-    #[default]
-    On,
-    /// A file could not be written. None is tried until the next run begins, or each search would try on a full disk.
-    Failed,
-}
-
-impl KeyIndex {
-    #[inline]
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on.load(Ordering::Relaxed)
-    }
-
-    fn runs(&self) -> Arc<[Arc<Run>]> {
-        Arc::clone(&locked(&self.runs))
-    }
-
-    fn end(&self) -> Offset {
-        Offset(self.end.load(Ordering::Acquire))
-    }
-
-    /// Closes the files of all runs. Current reads have their own handles.
-    pub(super) fn close_files(&self) {
-        let open = std::mem::take(&mut *locked(&self.open_runs));
-        open.iter().filter_map(Weak::upgrade).for_each(|run| run.close_files());
-    }
-}
+use crate::sync::locked;
 
 impl Log {
     /// The channel's key mode.

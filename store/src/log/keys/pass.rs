@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use netchan_proto::{Keys, Offset};
 
+use super::state::Progress;
 use crate::log::handle::{Log, LogCore};
 use crate::sync::locked;
 
@@ -24,13 +25,6 @@ const GAINED_FOR_EACH_READ: u64 = 4;
 pub struct Pass {
     log: Log,
     progress: Arc<Progress>,
-}
-
-#[derive(Debug)]
-pub(super) struct Progress {
-    start: Offset,
-    end: Offset,
-    next: AtomicU64,
 }
 
 impl Progress {

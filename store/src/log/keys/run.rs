@@ -7,7 +7,7 @@ use bytes::Bytes;
 use netchan_proto::{Offset, Timestamp};
 
 use super::file::{Head, Span};
-use super::memory::KeyMemory;
+use super::memory::{Holder, KeyMemory};
 use super::table::{RUN_BYTES, Table};
 use crate::disk::DiskFile;
 use crate::log::scan::Location;
@@ -85,33 +85,34 @@ impl Run {
         self.used_at.store(now.0, Ordering::Relaxed);
     }
 
-    pub(super) fn used_at(&self) -> Timestamp {
-        Timestamp(self.used_at.load(Ordering::Relaxed))
-    }
-
     /// Counts the memory that it has now, after its table or its filter has changed.
     pub(super) fn charge(self: &Arc<Run>, state: &mut RunState) {
         let bytes = state.table.as_ref().map_or(0, |table| table.memory())
             + state.filter.as_ref().map_or(0, Bytes::len);
         self.memory.change(std::mem::replace(&mut state.charged, bytes), bytes);
         if bytes > 0 && !std::mem::replace(&mut state.is_holder, true) {
-            self.memory.add_holder(self);
+            self.memory.add_holder(Arc::downgrade(self));
         }
-    }
-
-    /// Drops its table and its filter, after the budget has taken it off the list of holders.
-    pub(super) fn drop_memory(&self) {
-        let mut state = self.lock();
-        state.table = None;
-        state.filter = None;
-        state.is_holder = false;
-        self.memory.change(std::mem::take(&mut state.charged), 0);
     }
 
     pub(super) fn close_files(&self) {
         let mut state = self.lock();
         state.key_file = None;
         state.segment_file = None;
+    }
+}
+
+impl Holder for Run {
+    fn used_at(&self) -> Timestamp {
+        Timestamp(self.used_at.load(Ordering::Relaxed))
+    }
+
+    fn drop_memory(&self) {
+        let mut state = self.lock();
+        state.table = None;
+        state.filter = None;
+        state.is_holder = false;
+        self.memory.change(std::mem::take(&mut state.charged), 0);
     }
 }
 

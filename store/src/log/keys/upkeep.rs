@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use netchan_proto::{Keys, Offset};
 
 use super::search::{Search, Stop};
+use super::state::Turn;
 use crate::log::handle::{Log, LogCore};
 use crate::sync::locked;
 use crate::table_sizes::table_sizes;
@@ -16,17 +17,6 @@ use crate::table_sizes::table_sizes;
 const MAX_BACKLOG: u64 = 32 << 20;
 /// Pieces that are cleaned when the store is closed. A short program adds far less, and a stop stays quick.
 const PIECES_AT_CLOSE: usize = 32;
-
-/// The place of a log in the committer's queue for this work.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Turn {
-    #[default]
-    Idle,
-    /// It is queued, or a thread works on it.
-    Taken,
-    /// The same, and there is work that this thread may not have seen.
-    Again,
-}
 
 impl Log {
     /// Cleans before the log is closed. A channel that only short programs write to would otherwise never be cleaned.

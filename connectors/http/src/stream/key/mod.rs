@@ -3,7 +3,6 @@
 //! The key is in the query, since browsers and proxies rewrite paths: a key such as `../../stream/a` there could turn its deletion into that
 //! of a channel. The path is not that of the stream, whose DELETE ignores the query.
 
-mod lookups;
 mod read;
 mod request;
 mod write;
@@ -19,7 +18,6 @@ use netchan::{ChannelName, Error, ErrorKind, Partitions, Position};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-pub(super) use self::lookups::Lookups;
 use self::request::Action;
 pub(super) use self::request::KeyRequest;
 use super::channel::{Channel, REPLACED, State};

@@ -24,7 +24,7 @@ impl Key<'_> {
         if_none_match: &str,
         memory: &Arc<Semaphore>,
     ) -> Result<Response, Failure> {
-        let (lookup, _turn) = self.state.lookups.take(self.channel).await?;
+        let (lookup, _turn) = self.channel.lookup(self.state).await?;
         let Newest { record, position, .. } = lookup.get(self.key).await?;
         let tag = tag(self.in_own_log(position)?);
         let Some(record) = record else {
@@ -50,7 +50,7 @@ impl Key<'_> {
 
     /// It is never answered with 304, since retention can shorten it while the position stays the same.
     pub(super) async fn history(&self, memory: &Arc<Semaphore>) -> Result<Response, Failure> {
-        let (lookup, _turn) = self.state.lookups.take(self.channel).await?;
+        let (lookup, _turn) = self.channel.lookup(self.state).await?;
         let History { records, position, .. } = match lookup.history_within(self.key, MAX_HISTORY).await {
             Err(error) if error.kind() == ErrorKind::TooLarge => {
                 let message = format!(

@@ -72,7 +72,7 @@ impl Key<'_> {
     }
 
     async fn exists(&self) -> Result<(bool, Position), Error> {
-        let (lookup, _turn) = self.state.lookups.take(self.channel).await?;
+        let (lookup, _turn) = self.channel.lookup(self.state).await?;
         let newest = lookup.get(self.key).await?;
         Ok((newest.record.is_some(), self.in_own_log(newest.position)?))
     }
@@ -127,7 +127,7 @@ impl Key<'_> {
         let offset = next?;
         // Any lookup tells the present epoch without a new connection. If one has just begun, the position can only cause a conflict.
         if !self.channel.node.is_holder()
-            && let Ok((lookup, _turn)) = self.state.lookups.take(self.channel).await
+            && let Ok((lookup, _turn)) = self.channel.lookup(self.state).await
             && let Ok(end) = lookup.get("").await.and_then(|newest| self.in_own_log(newest.position))
         {
             return Some(Position { offset, ..end });

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use netchan::keys::Lookup;
-use netchan::{Error, ErrorKind};
+use netchan::keys::{Lookup, LookupBuilder};
+use netchan::{Error, ErrorKind, Node};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use super::writer::KEPT_FOR;
 use crate::limits::LOOKUPS;
-use crate::stream::channel::Channel;
-use crate::stream::writer::KEPT_FOR;
 
 #[derive(Debug)]
-pub(in crate::stream) struct Lookups {
+pub(super) struct Lookups {
     kept: Mutex<Option<Kept>>,
     /// The connections that all channels may keep.
     room: Arc<Semaphore>,
@@ -29,12 +28,16 @@ struct Kept {
 }
 
 impl Lookups {
-    pub(in crate::stream) fn new(room: Arc<Semaphore>) -> Lookups {
+    pub(super) fn new(room: Arc<Semaphore>) -> Lookups {
         Lookups { kept: Mutex::default(), room, turns: Semaphore::new(LOOKUPS) }
     }
 
     /// Waits for a turn. Hold its permit for as long as no other budget counts the records that were found.
-    pub(super) async fn take(&self, channel: &Channel) -> Result<(Lookup, SemaphorePermit<'_>), Error> {
+    pub(super) async fn take(
+        &self,
+        node: &Node,
+        builder: impl FnOnce() -> LookupBuilder,
+    ) -> Result<(Lookup, SemaphorePermit<'_>), Error> {
         let turn = self
             .turns
             .acquire()
@@ -43,9 +46,9 @@ impl Lookups {
         let mut kept = self.kept.lock().await;
         let (lookup, permit) = match kept.take() {
             Some(kept) => (kept.lookup, kept.permit),
-            None => (channel.lookup().open().await?, None),
+            None => (builder().open().await?, None),
         };
-        let permit = (!channel.node.is_holder())
+        let permit = (!node.is_holder())
             .then(|| permit.map_or_else(|| Arc::clone(&self.room).try_acquire_owned(), Ok));
         if let Ok(permit) = permit.transpose() {
             *kept = Some(Kept { lookup: lookup.clone(), since: Instant::now(), permit });
@@ -53,7 +56,7 @@ impl Lookups {
         Ok((lookup, turn))
     }
 
-    pub(in crate::stream) fn close_idle(&self) {
+    pub(super) fn close_idle(&self) {
         if let Ok(mut kept) = self.kept.try_lock() {
             kept.take_if(|kept| kept.since.elapsed() >= KEPT_FOR);
         }
