@@ -9,120 +9,24 @@
     reason = "this is about threads"
 )]
 
-use std::fmt;
-use std::io::{self, IoSlice};
+#[path = "../../store/tests/all/rig/hooked_disk.rs"]
+#[allow(dead_code, reason = "the tests of the store use the rest")]
+mod hooked_disk;
+
 use std::sync::mpsc;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use netchan_node::{NodeConfig, NodeCore, Sender};
 use netchan_proto::{AsRecord, ChannelName, Offset};
-use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
+use netchan_store::disk::SimDisk;
 use netchan_store::{LogOptions, Store, StoreOptions};
+
+use self::hooked_disk::HookedDisk;
 
 /// Longer than anything here takes on a machine that is slow and busy.
 const LONG: Duration = Duration::from_secs(60);
-
-/// Where syncs wait while it is closed.
-#[derive(Debug, Default)]
-struct Gate {
-    is_closed: Mutex<(bool, usize)>,
-    moved: Condvar,
-}
-
-impl Gate {
-    fn pass(&self) {
-        let mut state = self.is_closed.lock().unwrap();
-        state.1 += 1;
-        self.moved.notify_all();
-        while state.0 {
-            state = self.moved.wait(state).unwrap();
-        }
-        state.1 -= 1;
-    }
-
-    fn close(&self) {
-        self.is_closed.lock().unwrap().0 = true;
-    }
-
-    fn open(&self) {
-        self.is_closed.lock().unwrap().0 = false;
-        self.moved.notify_all();
-    }
-
-    fn wait_for_one(&self) {
-        let mut state = self.is_closed.lock().unwrap();
-        while state.1 == 0 {
-            state = self.moved.wait(state).unwrap();
-        }
-    }
-}
-
-/// A disk that can be made to stand still in its syncs.
-#[derive(Debug)]
-struct Stuck(SimDisk, Arc<Gate>);
-
-struct StuckFile(Arc<dyn DiskFile>, Arc<Gate>);
-
-impl fmt::Debug for StuckFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl Disk for Stuck {
-    fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.0.create_dir(path)
-    }
-    fn list(&self, path: &str) -> io::Result<Vec<String>> {
-        self.0.list(path)
-    }
-    fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(StuckFile(self.0.open(path, how)?, Arc::clone(&self.1))))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove_file(&self, path: &str) -> io::Result<()> {
-        self.0.remove_file(path)
-    }
-    fn remove_dir(&self, path: &str) -> io::Result<()> {
-        self.0.remove_dir(path)
-    }
-    fn sync_dir(&self, path: &str) -> io::Result<()> {
-        self.1.pass();
-        self.0.sync_dir(path)
-    }
-    fn space(&self) -> io::Result<Space> {
-        self.0.space()
-    }
-    fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
-        self.0.try_lock(path)
-    }
-}
-
-impl DiskFile for StuckFile {
-    fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
-        self.0.read_at(into, at)
-    }
-    fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        self.0.write_all_at(parts, at)
-    }
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.0.allocate(len)
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.1.pass();
-        self.0.sync()
-    }
-    fn size(&self) -> io::Result<u64> {
-        self.0.size()
-    }
-}
 
 /// One test at a time: threads of the process are counted.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -144,9 +48,10 @@ fn threads() -> usize {
 #[test]
 fn dropping_all_handles_neither_blocks_nor_starts_threads() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let (disk, gate) = (SimDisk::new(1), Arc::new(Gate::default()));
+    let disk = SimDisk::new(1);
     let name = ChannelName::new("dropped").unwrap();
-    let stuck = Stuck(disk.clone(), Arc::clone(&gate));
+    let stuck = HookedDisk::new(disk.clone());
+    let gate = Arc::clone(&stuck.syncs);
     let store = Store::open(Arc::new(stuck), options()).unwrap();
     let node = NodeCore::new(NodeConfig { store: Some(store.clone()), ..NodeConfig::default() }).unwrap();
     let log = node.open_log(&name, &LogOptions::default()).unwrap();
@@ -184,8 +89,9 @@ fn dropping_all_handles_neither_blocks_nor_starts_threads() {
 #[test]
 fn concurrent_closes_of_a_store_all_succeed() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let (disk, gate) = (SimDisk::new(2), Arc::new(Gate::default()));
-    let stuck = Stuck(disk.clone(), Arc::clone(&gate));
+    let disk = SimDisk::new(2);
+    let stuck = HookedDisk::new(disk.clone());
+    let gate = Arc::clone(&stuck.syncs);
     let store = Store::open(Arc::new(stuck), options()).unwrap();
     let log = store.create_or_open(&ChannelName::new("closed").unwrap(), &LogOptions::default()).unwrap();
     gate.close();

@@ -1,10 +1,11 @@
 //! A disk on which something happens just before a file is opened to be read, written or synced: what another thread or process would do
-//! meanwhile.
+//! meanwhile. It can also stand still at a [`Gate`], and it counts what is read.
 
 use std::fmt;
 use std::io::{IoSlice, Result};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 
 use netchan_store::disk::{Disk, DiskFile, DiskLock, Open, SimDisk, Space};
 
@@ -22,6 +23,46 @@ pub(crate) struct HookedDisk {
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
+    /// Syncs of files and of directories wait here.
+    pub(crate) syncs: Arc<Gate>,
+    pub(crate) allocations: Arc<Gate>,
+    opens: AtomicU64,
+    bytes_read: Arc<AtomicU64>,
+}
+
+/// Calls wait here while it is closed.
+#[derive(Default)]
+pub(crate) struct Gate {
+    state: Mutex<GateState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct GateState {
+    is_closed: bool,
+    waiting: usize,
+}
+
+impl Gate {
+    pub(crate) fn close(&self) {
+        self.state.lock().unwrap().is_closed = true;
+    }
+
+    pub(crate) fn open(&self) {
+        self.state.lock().unwrap().is_closed = false;
+        self.changed.notify_all();
+    }
+
+    pub(crate) fn wait_for_one(&self) {
+        drop(self.changed.wait_while(self.state.lock().unwrap(), |state| state.waiting == 0).unwrap());
+    }
+
+    fn pass(&self) {
+        let mut state = self.state.lock().unwrap();
+        state.waiting += 1;
+        self.changed.notify_all();
+        self.changed.wait_while(state, |state| state.is_closed).unwrap().waiting -= 1;
+    }
 }
 
 impl HookedDisk {
@@ -37,7 +78,16 @@ impl HookedDisk {
             on_sync: Arc::default(),
             on_write: Arc::default(),
             on_writeback: Arc::default(),
+            syncs: Arc::default(),
+            allocations: Arc::default(),
+            opens: AtomicU64::new(0),
+            bytes_read: Arc::default(),
         }
+    }
+
+    /// The files that were opened, and the bytes that were read, since the last call.
+    pub(crate) fn take_counts(&self) -> (u64, u64) {
+        (self.opens.swap(0, Ordering::Relaxed), self.bytes_read.swap(0, Ordering::Relaxed))
     }
 
     /// Has each read of this file fail that includes the byte.
@@ -126,6 +176,7 @@ impl Disk for HookedDisk {
         hook.map_or(Ok(()), |(_, hook)| hook())?;
         let hook = self.on_open_for_writing.lock().unwrap().take_if(|_| how == Open::Write);
         hook.map_or(Ok(()), |hook| hook())?;
+        self.opens.fetch_add(1, Ordering::Relaxed);
         let file = self.disk.open(path, how)?;
         let (on_sync, on_write) = (Arc::clone(&self.on_sync), Arc::clone(&self.on_write));
         let bad_byte = self.bad_byte.filter(|(bad, _)| *bad == path).map(|(_, byte)| byte);
@@ -137,6 +188,9 @@ impl Disk for HookedDisk {
             on_sync,
             on_write,
             on_writeback: Arc::clone(&self.on_writeback),
+            syncs: Arc::clone(&self.syncs),
+            allocations: Arc::clone(&self.allocations),
+            bytes_read: Arc::clone(&self.bytes_read),
         }))
     }
     fn size(&self, path: &str) -> Result<u64> {
@@ -152,6 +206,7 @@ impl Disk for HookedDisk {
         self.disk.remove_dir(path)
     }
     fn sync_dir(&self, path: &str) -> Result<()> {
+        self.syncs.pass();
         self.disk.sync_dir(path)
     }
     fn space(&self) -> Result<Space> {
@@ -173,6 +228,9 @@ struct File {
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
     on_writeback: Arc<Mutex<Option<Hook>>>,
+    syncs: Arc<Gate>,
+    allocations: Arc<Gate>,
+    bytes_read: Arc<AtomicU64>,
 }
 
 impl fmt::Debug for File {
@@ -187,7 +245,9 @@ impl DiskFile for File {
         if self.bad_byte.is_some_and(|byte| range.contains(&byte)) {
             return Err(std::io::Error::other("a bad sector"));
         }
-        self.file.read_at(into, at)
+        let read = self.file.read_at(into, at)?;
+        self.bytes_read.fetch_add(read as u64, Ordering::Relaxed);
+        Ok(read)
     }
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> Result<()> {
         let hook = self.on_write.lock().unwrap().take();
@@ -195,6 +255,7 @@ impl DiskFile for File {
         self.file.write_all_at(parts, at)
     }
     fn allocate(&self, len: u64) -> Result<()> {
+        self.allocations.pass();
         self.file.allocate(len)
     }
     fn set_len(&self, len: u64) -> Result<()> {
@@ -211,6 +272,7 @@ impl DiskFile for File {
         self.before_each_sync.iter().for_each(|hook| hook(&self.path));
         let hook = self.on_sync.lock().unwrap().take();
         hook.map_or(Ok(()), |hook| hook())?;
+        self.syncs.pass();
         self.file.sync()
     }
     fn size(&self) -> Result<u64> {
