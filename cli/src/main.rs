@@ -7,6 +7,7 @@
 //! | `exit`, `stop`, `allocator`, `limits` | exit codes; Ctrl-C and SIGTERM; memory; limits of files |
 //! | `secret_args` | tokens on the command line, hidden from other users |
 //! | `terminal` | status lines, logs, progress bars, tables, and what is safe to show |
+//! | `advice` | what to tell a user whose command may not do what was meant; pure |
 //! | `input` | stdin or a file as records |
 //! | `output` | records to stdout, files, commands or a table, and the position of the next run |
 //! | `connect` | time limits, `--via` commands, channels with partitions |
@@ -22,14 +23,16 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
+use crate::advice::{command_line, errors};
 use crate::args::{Command, Limits};
 use crate::commands::send::StartAgain;
 use crate::exit::Exit;
+use crate::input::kinds;
 use crate::settings::{Settled, address};
-use crate::terminal::hints;
 use crate::terminal::log::{self, Filter};
 use crate::terminal::status::{self, Status};
 
+mod advice;
 mod allocator;
 mod args;
 mod commands;
@@ -60,7 +63,7 @@ fn main() -> ExitCode {
     let settled = match settings::settle(&words, |name| std::env::var_os(name)) {
         Ok(settled) => settled,
         // Prints help that was asked for, or what is wrong with the command line.
-        Err(error) => hints::with_kcat_tip(error, &words).exit(),
+        Err(error) => command_line::with_kcat_tip(error, &words).exit(),
     };
     let cli = &settled.cli;
     if init::is_process_one() && runs_commands(&cli.command) {
@@ -87,10 +90,10 @@ fn main() -> ExitCode {
             status.warn(warning);
         }
         settled.warnings.iter().for_each(|warning| status.warn(warning));
-        hints::token_as_file(&words).inspect(|warning| status.warn(warning));
+        status.show(command_line::token_as_file(&words, kinds::of_path));
         if let Command::Send(send) = &cli.command {
-            hints::misplaced_value(&words, &send.files)?.inspect(|warning| status.warn(warning));
-            hints::needless_token(&words, send).inspect(|notice| status.tell(notice));
+            status.show(command_line::misplaced_value(&words, &send.files, kinds::of_path)?);
+            status.show(command_line::needless_token(&words, send, kinds::of_path));
         }
         run(cli.command.clone(), &settled, status)
     });
@@ -106,7 +109,7 @@ fn main() -> ExitCode {
             .as_deref()
             .filter(|_| settled.place.is_none())
             .and_then(|target| settled.config.with_place(target));
-        status::fail(hints::with_hint(&error, target.as_deref(), place.as_deref()));
+        status::fail(errors::with_hint(&error, target.as_deref(), place.as_deref()));
         Exit::Error
     });
     exit.into()

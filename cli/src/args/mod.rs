@@ -60,7 +60,7 @@ use self::options::COMMON;
 pub(crate) use self::options::Durability;
 pub(crate) use self::options::{Cluster, Home, IdleExpiry, Keeping, Keys, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
-pub(crate) use self::range::check_range;
+pub(crate) use self::range::{check_range, is_future};
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
 pub(crate) use self::repair::Repair;
 pub(crate) use self::retire::Retire;

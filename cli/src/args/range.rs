@@ -1,7 +1,17 @@
 //! The range of time between `--since` and `--until`.
 
+use std::time::Duration;
+
 use netchan::Timestamp;
 use netchan_formats::time::{When, in_message, strftime};
+
+/// How much the clock of another machine may be ahead of this one.
+const CLOCK_SKEW: Duration = Duration::from_secs(300);
+
+/// Returns true if `time` is later than that of any clock.
+pub(crate) fn is_future(time: Timestamp, now: Timestamp) -> bool {
+    time > now.plus_nanos(CLOCK_SKEW.as_nanos() as i64)
+}
 
 /// Checks that `--since` is not later than `--until`.
 ///

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, Args, ValueEnum};
-use netchan::{CursorName, Filter, Offset, Position};
+use netchan::{CursorName, Filter, Offset, Position, parse_names};
 use netchan_formats::Template;
 use netchan_formats::time::{self, When};
 
@@ -235,6 +235,16 @@ impl Recv {
     /// Whether there is one node that requests about CHANNEL can be sent to.
     pub(crate) fn can_ask(&self) -> bool {
         !self.all && self.via.is_none()
+    }
+
+    /// Returns true if CHANNEL is of one node, and is given without its address.
+    pub(crate) fn is_named_alone(&self) -> Result<bool, netchan::Error> {
+        Ok(self.can_ask() && parse_names(&self.target)?.0.is_none())
+    }
+
+    /// Returns true if the next run continues where this one ends.
+    pub(crate) fn keeps_place(&self) -> bool {
+        self.position.is_some() || self.cursor.is_some()
     }
 
     /// Whether all records are read to find those of `--current`.

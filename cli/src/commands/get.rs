@@ -7,13 +7,14 @@ use anyhow::{Context, Result, bail};
 use netchan::{ChannelName, Error, ErrorKind, Node, Position, Record, Start, Target};
 use netchan_formats::{Encoder, Escape, Style, Template};
 use netchan_pipeline::Selection;
+use netchan_pipeline::patience::RECONNECT;
 use netchan_pipeline::query::Query;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::args;
 use crate::connect::members::{self, Found};
-use crate::connect::timeout::{ConnectTimeout, RECONNECT, Seen};
+use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::connect::{existing, via};
 use crate::exit::Exit;
 use crate::open_nodes;

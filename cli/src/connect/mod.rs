@@ -7,5 +7,4 @@ pub(crate) mod partitions;
 pub(crate) mod replaced;
 pub(crate) mod selection;
 pub(crate) mod timeout;
-mod unreadable;
 pub(crate) mod via;

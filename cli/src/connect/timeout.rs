@@ -1,30 +1,19 @@
-//! How long `netchan` waits for a node or a channel that is not there.
-//!
-//! The library itself waits forever, since either side may start first. The program stops waiting for a host that does not answer,
-//! a `--via` command that ends or a channel that nobody creates, if it was asked for what is there now.
+//! Tells the user that `netchan` waits for a node or a channel, and why it has given up. The library's [`Patience`] decides when.
 
 use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use netchan::{Error, ErrorKind, Event};
+use netchan_pipeline::patience::{Change, NODE_STARTS, Outage, Patience};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connect::holder;
-use crate::connect::unreadable::Unreadable;
 use crate::terminal::events::reason;
 use crate::terminal::status::Status;
 use crate::terminal::units::{age, counted};
 
-/// The limit for a lost connection to come back, where waiting is limited and `--wait` was not given.
-pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
-/// The shortest wait for a node on this machine to start: of two programs that start at once in one directory, one may
-/// connect before the other listens.
-const NODE_STARTS: Duration = Duration::from_secs(2);
-/// The shortest wait after the holder of the data directory has announced its end. It may be this command's own node, which returns the
-/// directory to `serve` within about three seconds: a short `--wait` must not end the command for that.
-const HANDOVER: Duration = Duration::from_secs(5);
 /// How long a channel may be missing before that is reported: a script may start its sender just after the receiver.
 const SENDER_STARTS: Duration = Duration::from_secs(1);
 /// How often to say that there is still no connection or no channel.
@@ -35,20 +24,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 /// A deadline for the connection to a channel, moved by the events of its receiver or sender.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectTimeout {
-    /// The limits before the first connection and after it. `None`: forever.
-    first: Option<Duration>,
-    later: Option<Duration>,
-    was_connected: bool,
-    is_local: bool,
-    /// The connection goes to the holder of the data directory, and that is changing.
-    uses_directory: bool,
-    is_handed_over: bool,
-    /// Several channels are received: a connection is enough, unless a time to wait for one was given.
-    is_pattern: bool,
-    /// Since when there is no connection or no channel, and why.
-    missing: Option<(Instant, Error)>,
-    /// `None` for a command that follows, which waits for such channels for ever.
-    unreadable: Option<Unreadable>,
+    patience: Patience,
     /// When to say that there is no connection or no channel.
     report_at: Option<Instant>,
     was_reported: bool,
@@ -75,28 +51,15 @@ struct SilentOwner {
 }
 
 impl ConnectTimeout {
-    /// Waits for `wait` each time. By default it waits forever for the first connection, or not at all with `fail_fast`; a
-    /// connection that was lost may take forever to come back if it `follows`, else 30 s.
+    /// See [`Patience::new`].
     pub(crate) fn new(
         target: &str,
         wait: Option<Duration>,
         fail_fast: bool,
         follows: bool,
     ) -> ConnectTimeout {
-        let (first, later) = match wait {
-            Some(_) => (wait, wait),
-            None => (fail_fast.then_some(Duration::ZERO), (!follows).then_some(RECONNECT)),
-        };
         ConnectTimeout {
-            first,
-            later,
-            was_connected: false,
-            is_local: false,
-            uses_directory: false,
-            is_handed_over: false,
-            is_pattern: target.contains('*'),
-            missing: None,
-            unreadable: (!follows).then(Unreadable::new),
+            patience: Patience::new(target, wait, fail_fast, follows),
             report_at: None,
             was_reported: false,
             silent_owner: None,
@@ -105,15 +68,14 @@ impl ConnectTimeout {
         }
     }
 
-    /// For a node on this machine, which may just be starting: the first connection may take 2 s in any case.
-    pub(crate) fn local(mut self, is_local: bool) -> ConnectTimeout {
-        (self.is_local, self.uses_directory) = (is_local, is_local);
-        self
+    /// See [`Patience::local`].
+    pub(crate) fn local(self, is_local: bool) -> ConnectTimeout {
+        ConnectTimeout { patience: self.patience.local(is_local), ..self }
     }
 
-    /// For the receiver of a pattern, even if the pattern is a plain name.
+    /// See [`Patience::of_pattern`].
     pub(crate) fn of_pattern(self) -> ConnectTimeout {
-        ConnectTimeout { is_pattern: true, ..self }
+        ConnectTimeout { patience: self.patience.of_pattern(), ..self }
     }
 
     /// Adds advice to the message that there is no channel.
@@ -122,75 +84,52 @@ impl ConnectTimeout {
     }
 
     /// Another program has `dir` open: [`expired`](Self::expired) warns once if it does not answer soon.
-    pub(crate) fn warn_if_silent(mut self, dir: PathBuf) -> ConnectTimeout {
-        self.silent_owner = Some(SilentOwner { dir, warn_at: Instant::now() + ANSWER });
-        self.uses_directory = true;
-        self
+    pub(crate) fn warn_if_silent(self, dir: PathBuf) -> ConnectTimeout {
+        let silent_owner = Some(SilentOwner { dir, warn_at: Instant::now() + ANSWER });
+        ConnectTimeout { patience: self.patience.through_holder(), silent_owner, ..self }
     }
 
     /// Takes note of an event that happened at `now`.
     pub(crate) fn see(&mut self, event: &Event, now: Instant) {
-        if let Some(unreadable) = &mut self.unreadable {
-            unreadable.see(event, now);
-        }
         if matches!(
             event,
             Event::Connected { .. } | Event::Opened { .. } | Event::Resumed { .. } | Event::Waiting
         ) {
             self.silent_owner = None;
         }
-        let has_other_reason = match event {
-            Event::Lost { .. } => self.is_channel_missing(),
-            Event::Waiting => !self.is_channel_missing(),
-            Event::Connected { .. } => self.is_pattern && !self.is_channel_missing(),
-            _ => false,
+        let was_channel_missing = self.is_channel_missing();
+        let Some(change) = self.patience.see(event, now) else { return };
+        // Most lost connections are back soon, and a node on this machine may be starting.
+        let may_be_brief = self.patience.was_connected() || self.is_local() || self.silent_owner.is_some();
+        let pause = match change {
+            Change::Connected => {
+                self.report_at = None;
+                return;
+            }
+            Change::Lost if may_be_brief => NODE_STARTS,
+            Change::Lost => Duration::ZERO,
+            Change::NoChannel => SENDER_STARTS,
+            Change::NoMatch => NODE_STARTS,
         };
-        if has_other_reason {
-            // The next report is not to wait for its minute.
-            self.report_at = None;
-        }
-        match event {
-            // With a time to wait, a channel must match in that time.
-            Event::Connected { .. } if self.is_pattern && !self.was_connected && self.waits() => {
-                self.report_at.get_or_insert(now + NODE_STARTS);
-                let why =
-                    if self.target.contains('*') { "no channel matches" } else { "there is no such channel" };
-                self.set_missing(Error::new(ErrorKind::NoChannel, why), now);
-            }
-            Event::Connected { .. } if self.is_pattern => self.set_connected(),
-            Event::Opened { .. } | Event::Resumed { .. } | Event::Joined { .. } => self.set_connected(),
-            Event::Lost { why, .. } => {
-                self.is_handed_over |= self.uses_directory && why.kind() == ErrorKind::Busy;
-                // Most lost connections are back soon, and a node on this machine may be starting.
-                let is_brief = self.was_connected || self.is_local || self.silent_owner.is_some();
-                self.report_at.get_or_insert(if is_brief { now + NODE_STARTS } else { now });
-                self.set_missing(why.clone(), now);
-            }
-            Event::GoingAway { .. } => self.is_handed_over = self.uses_directory,
-            Event::Waiting => {
-                self.report_at.get_or_insert(now + SENDER_STARTS);
-                self.set_missing(Error::new(ErrorKind::NoChannel, "there is no such channel"), now);
-            }
-            _ => {}
+        let has_other_reason =
+            if change == Change::Lost { was_channel_missing } else { !was_channel_missing };
+        // Its report is not to wait for the next minute.
+        if has_other_reason || self.report_at.is_none() {
+            self.report_at = Some(now + pause);
         }
     }
 
     /// Returns true if the node has answered that it has no such channel.
     pub(crate) fn is_channel_missing(&self) -> bool {
-        self.missing.as_ref().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel)
+        self.patience.missing().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel)
     }
 
     pub(crate) fn is_connected(&self) -> bool {
-        self.missing.is_none()
+        self.patience.missing().is_none()
     }
 
     pub(crate) fn is_local(&self) -> bool {
-        self.is_local
-    }
-
-    /// Whether it waits for a channel that is missing.
-    fn waits(&self) -> bool {
-        self.first.is_none_or(|first| !first.is_zero())
+        self.patience.is_local()
     }
 
     fn advice_for(&self, why: &Error) -> &str {
@@ -198,34 +137,14 @@ impl ConnectTimeout {
     }
 
     fn set_connected(&mut self) {
-        (self.was_connected, self.missing, self.report_at) = (true, None, None);
-        self.is_handed_over = false;
-    }
-
-    fn set_missing(&mut self, why: Error, now: Instant) {
-        let since = self.missing.take().map_or(now, |(since, _)| since);
-        self.missing = Some((since, why));
-    }
-
-    fn limit(&self) -> Option<Duration> {
-        let may_start = |(_, why): &(Instant, Error)| self.is_local && why.kind() == ErrorKind::Unreachable;
-        match self.missing.as_ref().is_some_and(may_start) {
-            _ if self.was_connected && self.is_handed_over => self.later.map(|later| later.max(HANDOVER)),
-            _ if self.was_connected => self.later,
-            true => self.first.map(|first| first.max(NODE_STARTS)),
-            false => self.first,
-        }
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        let (since, _) = self.missing.as_ref()?;
-        since.checked_add(self.limit()?)
+        self.patience.set_connected();
+        self.report_at = None;
     }
 
     /// Ready at the deadline, with the last reason why there is no connection. Until then it says on stderr that there is none:
     /// at once (unless `status` is quiet), and then once a minute. Cancel safe.
     pub(crate) async fn expired(&mut self, status: Status) -> anyhow::Error {
-        if self.missing.is_none() {
+        if self.is_connected() {
             self.report_connected(status);
         }
         loop {
@@ -271,14 +190,14 @@ impl ConnectTimeout {
             Seen::Event(event) => self.see(&event, Instant::now()),
             Seen::Records => {
                 self.set_connected();
-                self.unreadable.iter_mut().for_each(Unreadable::see_record);
+                self.patience.see_record();
             }
         }
     }
 
     /// A record has arrived. The events that tell of its connection may wait behind many more.
     pub(crate) fn see_record(&mut self, status: Status) {
-        self.unreadable.iter_mut().for_each(Unreadable::see_record);
+        self.patience.see_record();
         if self.was_reported {
             self.set_connected();
             self.report_connected(status);
@@ -300,15 +219,18 @@ impl ConnectTimeout {
                 holder::name(&dir),
                 dir.display()
             ));
-        } else if let Some((since, why)) = &self.missing {
+        } else if let Some((since, why)) = self.patience.missing() {
             if status.is_quiet() && since.elapsed() < REPORT_INTERVAL && why.kind() != ErrorKind::DiskFull {
-                self.report_at = Some(*since + REPORT_INTERVAL);
+                self.report_at = Some(since + REPORT_INTERVAL);
                 return;
             }
             self.was_reported = true;
             // Status lines report each attempt, but not what to do, nor that nothing matches a pattern.
             let advice = self.advice_for(why);
-            if status.is_verbose() && advice.is_empty() && !(self.is_pattern && self.is_channel_missing()) {
+            if status.is_verbose()
+                && advice.is_empty()
+                && !(self.patience.is_pattern() && self.is_channel_missing())
+            {
                 return;
             }
             let why_text = reason(why, &self.target);
@@ -323,37 +245,30 @@ impl ConnectTimeout {
     }
 
     async fn at_deadline(&self) -> anyhow::Error {
-        match (self.deadline(), &self.missing, self.limit()) {
-            (Some(deadline), Some((_, why)), Some(limit)) => {
-                sleep_until(deadline).await;
-                let (target, text) = (&self.target, reason(why, &self.target));
-                let text = if limit.is_zero() {
-                    format!("{target}: {text}; to wait for it, add --wait 30s")
-                } else {
-                    let advice = self.advice_for(why);
-                    format!("{target}: {text}; waited {} for it{advice}", age(limit))
-                };
-                match why.kind() {
-                    // The error selects a hint.
-                    ErrorKind::Unreachable => why.clone().with_text(text).into(),
-                    _ => anyhow::Error::msg(text),
-                }
+        let Some((deadline, outage)) = self.patience.deadline() else { return pending().await };
+        sleep_until(deadline).await;
+        match outage {
+            Outage::Missing { why, limit } => self.given_up(why, limit),
+            Outage::Unreadable { why, count } => {
+                let count = counted(count as u64, "channel");
+                anyhow::anyhow!("{}: {count} cannot be read ({why}); to wait longer, use --wait", self.target)
             }
-            _ => self.at_unreadable_deadline().await,
         }
     }
 
-    /// Ready when only channels are left that cannot be opened. A full disk gets the time of a missing channel, and another error that of
-    /// a lost connection.
-    async fn at_unreadable_deadline(&self) -> anyhow::Error {
-        let Some(left) = self.unreadable.as_ref().and_then(Unreadable::left) else { return pending().await };
-        let limit = if left.why.kind() == ErrorKind::DiskFull { self.first } else { self.later };
-        let Some(deadline) = limit.and_then(|limit| left.since.checked_add(limit.max(NODE_STARTS))) else {
-            return pending().await;
+    fn given_up(&self, why: &Error, limit: Duration) -> anyhow::Error {
+        let target = &self.target;
+        let text = reason(why, target);
+        let text = if limit.is_zero() {
+            format!("{target}: {text}; to wait for it, add --wait 30s")
+        } else {
+            format!("{target}: {text}; waited {} for it{}", age(limit), self.advice_for(why))
         };
-        sleep_until(deadline).await;
-        let count = counted(left.count as u64, "channel");
-        anyhow::anyhow!("{}: {count} cannot be read ({}); to wait longer, use --wait", self.target, left.why)
+        match why.kind() {
+            // The error selects a hint.
+            ErrorKind::Unreachable => why.clone().with_text(text).into(),
+            _ => anyhow::Error::msg(text),
+        }
     }
 }
 
@@ -380,21 +295,8 @@ mod tests {
         Event::Lost { why, retry_in: Duration::ZERO }
     }
 
-    fn resumed() -> Event {
-        Event::Resumed { at: 0 }
-    }
-
     fn new(wait: Option<u64>, fail_fast: bool, follows: bool) -> ConnectTimeout {
         ConnectTimeout::new("x", wait.map(Duration::from_secs), fail_fast, follows)
-    }
-
-    /// The deadline, in seconds after the first of these events, which come a second apart.
-    fn deadline(mut timeout: ConnectTimeout, events: &[Event]) -> Option<u64> {
-        let start = Instant::now();
-        for (event, second) in events.iter().zip(0..) {
-            timeout.see(event, start + Duration::from_secs(second));
-        }
-        timeout.deadline().map(|deadline| (deadline - start).as_secs())
     }
 
     #[test]
@@ -450,35 +352,5 @@ mod tests {
             timeout.report(Status::new(false, true));
             assert_eq!(timeout.was_reported, is_reported);
         }
-    }
-
-    #[test]
-    fn by_default_it_waits_forever() {
-        for events in [vec![], vec![lost()], vec![Event::Waiting], vec![resumed(), lost()]] {
-            assert_eq!(deadline(new(None, false, true), &events), None, "{events:?}");
-        }
-    }
-
-    #[test]
-    fn failing_fast_ends_at_the_first_failure_but_lets_a_lost_connection_return() {
-        let fail_fast = || new(None, true, false);
-        assert_eq!(deadline(fail_fast(), &[lost()]), Some(0));
-        assert_eq!(deadline(fail_fast(), &[]), None);
-        assert_eq!(deadline(fail_fast(), &[resumed()]), None);
-        assert_eq!(deadline(fail_fast(), &[resumed(), lost()]), Some(31), "30 s after the loss");
-        assert_eq!(deadline(new(None, true, true), &[resumed(), lost()]), None);
-        assert_eq!(deadline(fail_fast().local(true), &[lost()]), Some(2), "a node may be starting");
-        assert_eq!(deadline(fail_fast().local(true), &[Event::Waiting]), Some(0));
-    }
-
-    #[test]
-    fn a_given_limit_holds_before_and_after_and_counts_from_the_first_loss() {
-        let given = || new(Some(7), true, false);
-        for events in [vec![lost()], vec![Event::Waiting], vec![lost(), lost()], vec![Event::Waiting, lost()]]
-        {
-            assert_eq!(deadline(given(), &events), Some(7), "{events:?}");
-        }
-        assert_eq!(deadline(given(), &[resumed(), lost(), lost()]), Some(8));
-        assert_eq!(deadline(given(), &[lost(), resumed()]), None);
     }
 }

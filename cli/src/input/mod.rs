@@ -1,6 +1,7 @@
 //! Reads stdin and files, whose bytes `netchan_formats` turns into records.
 
 pub(crate) mod files;
+pub(crate) mod kinds;
 
 use std::io;
 

@@ -2,12 +2,21 @@
 
 use std::sync::Once;
 
-use netchan::{ChannelName, Durability, Error, ErrorKind, Event};
+use netchan::{ChannelName, Durability, Error, ErrorKind, Event, Remote, parse_names};
 
 use crate::exit::Exit;
-use crate::terminal::hints::with_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+
+/// The node that `target` names before a channel or a pattern.
+pub(crate) fn node_of(target: &str) -> Option<Remote> {
+    parse_names(target).ok()?.0.filter(|_| target.contains('/'))
+}
+
+/// Names the channel of an error as the user has: the library names it without its node.
+pub(crate) fn with_node(error: Error, target: &str) -> Error {
+    node_of(target).into_iter().fold(error, Error::at_address)
+}
 
 /// Prints an event of the connection to `target`, as the user named it.
 pub(crate) fn print(event: &Event, target: &str, status: Status) {

@@ -4,7 +4,6 @@ pub(crate) mod blocking;
 pub(crate) mod closed_stream;
 pub(crate) mod events;
 pub(crate) mod formats;
-pub(crate) mod hints;
 pub(crate) mod log;
 pub(crate) mod progress;
 pub(crate) mod prompt;

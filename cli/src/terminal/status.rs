@@ -33,6 +33,14 @@ pub(crate) struct Status {
     is_quiet: bool,
 }
 
+/// A message, with the method of [`Status`] that prints it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    Say(String),
+    Tell(String),
+    Warn(String),
+}
+
 impl Status {
     /// Prints everything if `verbose`, or if stderr is a terminal and `quiet` is not set; else only warnings.
     pub(crate) fn new(verbose: bool, quiet: bool) -> Status {
@@ -71,6 +79,16 @@ impl Status {
     /// Prints what matters in a script too.
     pub(crate) fn warn(self, text: impl Display) {
         warn(text);
+    }
+
+    pub(crate) fn show(self, notices: impl IntoIterator<Item = Notice>) {
+        for notice in notices {
+            match notice {
+                Notice::Say(text) => self.say(text),
+                Notice::Tell(text) => self.tell(text),
+                Notice::Warn(text) => self.warn(text),
+            }
+        }
     }
 
     /// As [`say`](Self::say), for lines that may repeat often: those of one `kind` are limited.

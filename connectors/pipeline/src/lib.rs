@@ -6,6 +6,8 @@
 pub mod copy;
 pub mod export;
 pub mod follow;
+#[doc(hidden)]
+pub mod patience;
 pub mod query;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;

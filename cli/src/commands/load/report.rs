@@ -15,8 +15,8 @@ use netchan_pipeline::sqlite::{
 use netchan_proto::batch::known_headers::Effect;
 
 use super::backlog::Backlog;
+use crate::terminal::events::node_of;
 use crate::terminal::formats;
-use crate::terminal::hints::node_of;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 

@@ -7,8 +7,7 @@ use netchan::{Error, Filter, Node, Received, Start, Timestamp};
 use netchan_formats::headers::TIME_INHERITED;
 use netchan_formats::time::{self, When};
 
-use super::source::is_future;
-use crate::args::{self, By, From};
+use crate::args::{self, By, From, is_future};
 use crate::terminal::status::Status;
 
 /// The same command without `--by event-time`, unless that is for `--current`.

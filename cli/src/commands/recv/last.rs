@@ -13,9 +13,9 @@ use netchan_pipeline::query::{Current, Query, Value};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::current;
 use super::source::selection;
 use super::wanted_keys::WantedKeys;
+use crate::advice::current;
 use crate::args;
 use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::terminal::status::Status;

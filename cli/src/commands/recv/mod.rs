@@ -2,16 +2,14 @@
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`output`] where they go, and [`receiving`] runs the library's export. [`last`] finds where
-//! the last N records begin, [`wanted_keys`] picks the current ones out, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
-//! the latter with [`misspelt`] and [`current`]. [`losses`] finds those that a sender has missed.
+//! the last N records begin, [`wanted_keys`] picks the current ones out, and [`event_time`] selects records by their event times. [`losses`]
+//! finds those that a sender has missed. The [`adviser`] says why records may be missing.
 
-mod current;
+mod adviser;
 mod event_time;
 mod last;
-mod latest;
+mod looks;
 mod losses;
-mod misspelt;
-mod notices;
 mod output;
 mod receiving;
 mod source;
@@ -23,38 +21,30 @@ use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
-use netchan::{
-    ChannelPositions, Error, ErrorKind, Filter, Node, Pattern, Start, Target, Timestamp, parse_names,
-    parse_pattern,
-};
+use anyhow::{Result, bail};
+use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, Timestamp};
 use netchan_formats::{Template, time};
 use netchan_pipeline::{Source, export};
-use netchan_proto::filter::terms::Operand;
-use tokio::sync::oneshot;
-use tokio::time::timeout;
 
+use self::adviser::Adviser;
 use self::last::Bound;
 use self::receiving::Receiving;
+use crate::advice::start::with_advice;
 use crate::args::{self, From};
 use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, answered};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
-use crate::open_nodes;
 use crate::output::closed::{is_output_closed, reader_gone, stdout};
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::closed_stream::was_closed;
-use crate::terminal::hints::leaves_out_deeper_names;
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
+use crate::{advice, open_nodes};
 
 /// How long the node of this process, if there is one, may take to close its connections.
 const SHUTDOWN: Duration = Duration::from_secs(1);
-
-/// While a cursor is this new, somebody may be trying filters with it. Later a job that finds nothing is to be silent.
-const TRIAL_TIME: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     if !args.all && args.format.as_ref().is_some_and(Template::has_node) {
@@ -63,8 +53,8 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     }
     args.start.last = args.start.last.or(args.current.then_some(1));
     args.trailing_cursor = args.cursor.take_if(|_| args.position.is_some());
-    let is_here = is_named_alone(&args).unwrap_or(false);
-    let args = args::Recv { wanted_from: notices::wanted_from(&args), is_here, ..args };
+    let is_here = args.is_named_alone().unwrap_or(false);
+    let args = args::Recv { wanted_from: wanted_from(&args), is_here, ..args };
     let filtered = args::filter::all_of(&args.filters).map(|filter| args::Recv { filter, ..args });
     let mut args = match filtered.and_then(|args| event_time::resolve(args, status)) {
         Ok(args) => args,
@@ -77,18 +67,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     if let Some((start, began)) = moving_start(&args).zip(args.began) {
         args.start.since = Some(time::When::At(began.min(start)));
     }
-    if args.output.as_ref().is_some_and(|path| path.as_os_str() == "beginning")
-        && args.start.place().is_none()
-    {
-        status.tell("writing to the file beginning; kcat's -o beginning is --from earliest here");
-    }
-    notices::mention_value(&args, status);
-    if args.filter.is_some() {
-        notices::mention_age(status);
-    }
-    notices::mention_read(&args, status);
-    notices::mention_missing_program(&args, status);
-    notices::mention_silence(&args, status);
+    adviser::check_arguments(&args, status);
     if args.all {
         return receive(&args, status).await;
     }
@@ -96,17 +75,19 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
         }
-        if let Some(advice) = pattern_advice(&args, None) {
+        if let Some(advice) = advice::channels::of_other_nodes(&args, None) {
             bail!("no channel matches {}. {advice}", args.target);
         }
         existing::require(&args.home, &args.target)?;
     }
     if Pattern::is_meant(&args.target) {
         return match receive(&args, status).await {
-            Err(error) if last::is_absent(&error) => match pattern_advice(&args, missing(&args).await?) {
-                Some(advice) => bail!("no channel matches {}. {advice}", args.target),
-                None => Err(error),
-            },
+            Err(error) if last::is_absent(&error) => {
+                match advice::channels::of_other_nodes(&args, missing(&args).await?) {
+                    Some(advice) => bail!("no channel matches {}. {advice}", args.target),
+                    None => Err(error),
+                }
+            }
             done => done,
         };
     }
@@ -128,14 +109,14 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             let meant = channels_meant(&args).await;
             match if meant.is_some() { meant } else { missing(&args).await? } {
                 Some(advice) => bail!("there is no channel {}; {advice}", args.target),
-                None if is_named_alone(&args)? && !args.cluster.is_given() => bail!(
+                None if args.is_named_alone()? && !args.cluster.is_given() => bail!(
                     "there is no channel {0}; netchan ls lists the existing ones. On another machine, it would be HOST:PORT/{0}",
                     args.target
                 ),
                 None => Err(error),
             }
         }
-        done => done.inspect(|_| notices::mention_each(&args, status)),
+        done => done.inspect(|_| status.show(advice::channels::each_of_one(&args))),
     }
 }
 
@@ -144,28 +125,23 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
 fn is_missing_here(args: &args::Recv) -> Result<bool> {
     let saves_here = args.position.is_some() || (args.cursor.is_some() && !args.cluster.is_given());
     let is_needed_now = args.no_follow && args.wait.is_none() && !saves_here;
-    Ok(is_named_alone(args)? && is_needed_now && existing::missing_dir(&args.home)?.is_some())
-}
-
-/// Returns true if the channel or the pattern is that of one node, and is given without its address.
-fn is_named_alone(args: &args::Recv) -> Result<bool> {
-    Ok(args.can_ask() && parse_names(&args.target)?.0.is_none())
+    Ok(args.is_named_alone()? && is_needed_now && existing::missing_dir(&args.home)?.is_some())
 }
 
 /// Why a channel that is given by its name alone may be missing in the cluster.
 async fn missing(args: &args::Recv) -> Result<Option<String>> {
-    if !is_named_alone(args)? {
+    if !args.is_named_alone()? {
         return Ok(None);
     }
     let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
     Ok(members::explain_missing(&node, &args.cluster).await)
 }
 
-/// [`latest::channels_meant`], after the node of the command has ended.
+/// [`looks::channels_meant`], after the node of the command has ended.
 async fn channels_meant(args: &args::Recv) -> Option<String> {
     let target: Target = args.target.parse().ok().filter(|_| args.via.is_none())?;
     let node = args.home.reach(&target).await.ok()?;
-    let advice = latest::channels_meant(&node, &args.target).await;
+    let advice = looks::channels_meant(&node, &args.target).await;
     node.shutdown(SHUTDOWN).await.ok()?;
     advice
 }
@@ -197,7 +173,7 @@ fn positions_in_partitions(args: &args::Recv) -> Option<ChannelPositions> {
 
 /// The same command with the address of the member that has the `saved` logs, unless they are this machine's.
 async fn at_holder_of(saved: &ChannelPositions, mut args: args::Recv) -> Result<args::Recv> {
-    let (true, Some((partition, position))) = (is_named_alone(&args)?, saved.iter().next()) else {
+    let (true, Some((partition, position))) = (args.is_named_alone()?, saved.iter().next()) else {
         return Ok(args);
     };
     let node = open_nodes::start(existing::finder(&args.home, &args.cluster)?).await?;
@@ -252,53 +228,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     }
     let node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
-    let explains_start = status.is_verbose() && args.start.place().is_some() && args.can_ask();
-    let has_exact_start = notices::has_exact_start(args) && args.can_ask();
-    // The node is asked for the cursor only if a message depends on it.
-    let searches = args.start.from == Some(From::Earliest) && args.filter.is_some() && args.no_follow;
-    let depends =
-        begins_at_end || explains_start || has_exact_start || searches || args.wanted_from.is_some();
-    let created = if depends { cursor_created(&node, args).await } else { None };
-    let continues = depends && (exporter.saved_positions().is_some() || created.is_some());
-    let (is_first_run, ignores_start) = (begins_at_end && !continues, explains_start && continues);
-    if has_exact_start && continues {
-        status
-            .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
-    }
-    if args.current && continues {
-        let text = format!("{}: continuing at the saved position, which overrides --current", args.target);
-        let advice = "leave out --position and --cursor to get all current values";
-        match &args.filter {
-            // No new record is old, and a check that cannot fire looks like one that finds all well.
-            Some(filter) if args.no_follow && has_time(filter) => {
-                status.warn(format_args!("{text}: {advice}"))
-            }
-            None if args.exec.is_none() => status.tell(format_args!("{text}: {advice}")),
-            _ => status.tell(text),
-        }
-    } else if ignores_start && args.start.last.is_some() {
-        status.say(format_args!("{}: continuing at the saved position, which overrides --last", args.target));
-    }
-    let overridden = match args.start {
-        args::Start { from: Some(From::Earliest), .. } => Some("--from earliest"),
-        // A time such as `10m ago` makes another filter of it in each run.
-        _ if args.filter.as_ref().is_some_and(has_time) => None,
-        args::Start { since: Some(_), .. } => Some("--since"),
-        args::Start { last: Some(_), .. } if !args.current => Some("--last"),
-        _ => None,
-    };
-    if let Some((why, option)) = exporter.passed_over().zip(overridden) {
-        status.tell(format_args!(
-            "{}: {option} has no effect, since a position is saved, and {why}; to get the earlier records, {}",
-            args.target,
-            how_to_start_again(args)
-        ));
-    }
-    let lacks_value = args.current && !continues && notices::mention_without_value(&node, args, status).await;
-    let is_explained = match args.wanted_from.filter(|_| !continues && !args.current) {
-        Some(since) => notices::mention_deleted(&node, args, since, status).await,
-        None => false,
-    };
+    let mut adviser = Adviser::begin(&node, args, &exporter, begins_at_end, status).await;
+
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, exporter.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
@@ -306,6 +237,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         exit = stop.wait() => return Ok(exit),
         () = &mut reader_gone => return Ok(Exit::Done),
     };
+    // All records of a channel that comes later are new, and the next run has to know that.
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
         if args.is_of_many() && exporter.saved_positions().is_none() {
             exporter.save(ChannelPositions::default)?;
@@ -314,129 +246,31 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         source::keep_start(&node, args, status).await;
     }
     let (mut source, bound) = source.map_err(|error| with_advice(error, args))?;
-    let (is_receiving, end) = oneshot::channel();
-    let looked_for = args::Recv { current: args.current && !continues, ..args.clone() };
-    let values = bound.as_ref().map(last::Bound::values).unwrap_or_default();
-    let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, values, end, status));
+    adviser.watch(bound.as_ref());
+
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving =
         Receiving::new(&mut source, (&mut exporter, exec), timeout, args, (stop, hangup), progress, status);
-    if let Some(bound) = bound {
-        receiving.end_at(bound);
+    receiving.end_at(bound);
+    let mut ended = receiving.run(&node, args, &mut reader_gone).await;
+    if ended.as_ref().is_err_and(is_output_closed) {
+        status.show(advice::start::reader_gone(args));
+        ended = Ok(());
     }
-    let (running, end) = oneshot::channel();
-    let notice = is_named_alone(args)?
-        .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
-    let ended = match receiving.run(&node, args, &mut reader_gone).await {
-        Err(error) if is_output_closed(&error) => {
-            if args.cursor.is_some() || args.position.is_some() {
-                status.warn(format_args!(
-                    "{}: the reader of the output is gone, and the saved position may be after records that it has not read; --exec \
-                     and --output lose none",
-                    args.target
-                ));
-            }
-            Ok(())
-        }
-        ended => ended,
-    };
     let finished = receiving.finish().await;
-    if ended.is_err() {
-        spelling.abort();
-    }
-    drop(is_receiving);
-    let fields = spelling.await.unwrap_or_default();
-    if ended.is_ok() {
-        receiving.explain_nothing(fields != latest::Fields::Unknown);
-    }
-    if ended.is_ok() && !is_explained && args.position.is_none() && args.cursor.is_none() {
-        latest::mention_event_times(&node, args, receiving.is_empty(), status).await;
-    }
-    // A check is not to pass over a sensor that has never sent, nor over all for a typo.
-    let lacks_value = lacks_value || args.current && receiving.is_empty() && fields == latest::Fields::Unfit;
-    let exit = receiving.exit().max(if lacks_value && args.no_follow { Exit::Gap } else { Exit::Done });
-    let is_sealed = args.until.is_none() && receiving.is_after_last_record();
-    if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {
-        let why = match args.no_follow {
-            true => "--no-follow ends where new records begin",
-            false => "the channel is sealed and receiving began at its end",
-        };
-        status.warn(format_args!(
-            "{}: nothing was received, since {why}; {}",
-            args.target,
-            how_to_start_earlier(args)
-        ));
-    }
-    let is_trial =
-        searches && created.is_some_and(|created| created > time::When::Ago(TRIAL_TIME).at(time::now()));
-    if receiving.is_empty() && ended.is_ok() && (ignores_start || is_trial) {
-        status.tell(format_args!(
-            "{}: there is nothing new after the saved position, which overrides --from, --since and --last; to begin again, {}",
-            args.target,
-            how_to_start_again(args)
-        ));
-    }
+    let outcome = ended.is_ok().then(|| receiving.outcome());
+    let exit = receiving.exit().max(adviser.conclude(outcome).await);
+
     drop(receiving);
     drop((source, exporter));
-    if ended.as_ref().is_err_and(last::is_absent) {
+    let is_absent = ended.as_ref().is_err_and(last::is_absent);
+    if is_absent {
         source::keep_start(&node, args, status).await;
     }
-    match (notice, &ended) {
-        // `run` asks the cluster after these errors.
-        (Some(notice), Err(error)) if last::is_absent(error) || is_partitioned(error) => {
-            notice.abort();
-            let _ = notice.await;
-        }
-        (Some(notice), _) => {
-            drop(running);
-            notice.await?;
-        }
-        (None, _) => {}
-    }
+    // `run` asks the cluster after these errors.
+    adviser.close(is_absent || ended.as_ref().is_err_and(is_partitioned)).await?;
     node.shutdown(SHUTDOWN).await?;
     ended.and(finished).map(|()| exit).map_err(|error| with_advice(error, args))
-}
-
-/// Returns whether a filter compares something with a time.
-fn has_time(filter: &Filter) -> bool {
-    filter.terms().iter().any(|term| matches!(term.test.bound(), Some(Operand::Time(_))))
-}
-
-/// Adds what to do to an error about the saved position.
-fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Error {
-    match error.downcast_ref().map(Error::kind) {
-        Some(ErrorKind::OtherLog) if args.cursor.is_some() || args.position.is_some() => anyhow!(
-            "{}: the channel was created again, or is a copy. To begin with its first record, {}{} ({error})",
-            args.target,
-            how_to_start_again(args),
-            if args.position.is_some() { " and use --from earliest" } else { "" }
-        ),
-        Some(ErrorKind::NoCursor) => anyhow!(
-            "{error}; it was deleted, or the node has lost its data. To begin with the first record, run again with --from earliest"
-        ),
-        _ => error,
-    }
-}
-
-/// Says which channels of the cluster a name or pattern without an address leaves out: when members had time to answer, or at the `end`.
-async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receiver<()>, status: Status) {
-    let _ = timeout(members::ANSWER_TIME, end).await;
-    if !Pattern::is_meant(&args.target) {
-        let Ok(Target { name, .. }) = args.target.parse() else { return };
-        // The receiver finds the channel by itself: only the warning is wanted.
-        let _ = timeout(members::ANSWER_TIME, members::locate(&node, &name, None, status)).await;
-    } else if (status.is_verbose() || args.cluster.is_given()) && !args.target.ends_with("@*") {
-        // The message that no channel matches has the advice already.
-        if args.cluster.is_given()
-            && matches!(timeout(members::ANSWER_TIME, node.channels(&args.target)).await, Ok(Ok(found)) if found.is_empty())
-        {
-            return;
-        }
-        let missing = timeout(members::ANSWER_TIME, members::explain_missing(&node, &args.cluster)).await;
-        if let Some(advice) = pattern_advice(&args, missing.unwrap_or_default()) {
-            status.tell(advice);
-        }
-    }
 }
 
 /// Opens the receiver at the saved positions, or else where the arguments say. Also returns where the records of `--last` end.
@@ -505,44 +339,20 @@ fn follows_last(args: &args::Recv) -> bool {
     is_live && args.start.last.is_some() && args.start.lower_bound().is_none()
 }
 
+/// The time from which records are wanted, if that is given: that of `--since`, or else one before `--until`. `--last` is content with any time.
+fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
+    let has_other_start =
+        args.start.from.is_some_and(|from| from != From::Earliest) || args.start.last.is_some();
+    let now = time::now();
+    let until = args.until.map(|until| until.at(now)).filter(|until| *until <= now).map(|_| Timestamp::MIN);
+    let last = args.start.last.filter(|count| *count > 0).map(|_| Timestamp(i64::MAX));
+    args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start)).or(last)
+}
+
 /// Where to start without an option for it: with new records, unless `--until` excludes them all.
 fn default_start(args: &args::Recv) -> Start {
     let now = time::now();
     if args.until.is_some_and(|until| until.at(now) <= now) { Start::Earliest } else { Start::Latest }
-}
-
-/// When an earlier run, or a command, has made the cursor.
-async fn cursor_created(node: &Node, args: &args::Recv) -> Option<Timestamp> {
-    let name = args.cursor.as_ref()?;
-    match args.can_ask() {
-        true => source::cursor_created(node, &args.target, name.as_str()).await,
-        false => Some(Timestamp::MIN),
-    }
-}
-
-fn how_to_start_earlier(args: &args::Recv) -> String {
-    let next = "the next run begins there. To begin with the first record,";
-    match (&args.cursor, &args.position) {
-        (Some(_), _) => format!("{next} {}", how_to_start_again(args)),
-        (None, Some(_)) => format!("{next} {} and add --from earliest", how_to_start_again(args)),
-        (None, None) => "choose a start, such as --from earliest".into(),
-    }
-}
-
-/// How to have the next run not continue at the saved position.
-fn how_to_start_again(args: &args::Recv) -> String {
-    match (&args.cursor, &args.position) {
-        (Some(cursor), _) => {
-            let quote = if Pattern::is_meant(&args.target) { "'" } else { "" };
-            format!(
-                "run `netchan cursor reset {quote}{}{quote} {cursor} --from earliest`{}",
-                args.target,
-                if is_named_alone(args).unwrap_or(true) { "" } else { " with the same token" }
-            )
-        }
-        (None, Some(file)) => format!("delete {}", file.display()),
-        (None, None) => String::new(),
-    }
 }
 
 async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
@@ -560,38 +370,12 @@ async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
     Ok(open_nodes::start(builder).await?)
 }
 
-/// Advice for a pattern in a cluster, where only this machine's channels are matched. `missing` says what else may be there.
-fn pattern_advice(args: &args::Recv, missing: Option<String>) -> Option<String> {
-    let is_here = parse_pattern(&args.target).is_ok_and(|(remote, _)| remote.is_none());
-    let is_in_cluster = missing.is_some() || args.cluster.is_given();
-    (is_in_cluster && is_here && !args.all && Pattern::is_meant(&args.target)).then(|| {
-        format!(
-            "A pattern selects channels of one node, here this machine's; --all receives those of all nodes, and {}",
-            missing.as_deref().unwrap_or("netchan ls --all lists the channels of the cluster")
-        )
-    })
-}
-
-/// Advice for a name or a pattern for which there is no channel.
-fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
-    let target = &args.target;
-    if let Some(advice) = pattern_advice(args, None) {
-        return format!(". {advice}");
-    }
-    let elsewhere = (is_local && !args.cluster.is_given())
-        .then(|| format!(". On another machine, it would be HOST:PORT/{target}"));
-    let levels = leaves_out_deeper_names(target).then(|| {
-        format!(". netchan ls lists the names: if they have more levels, '{target}*' matches all levels")
-    });
-    elsewhere.into_iter().chain(levels).collect()
-}
-
 /// How long to wait for the node and the channel.
 fn connect_timeout(args: &args::Recv, is_remote: bool, node: &Node) -> Result<ConnectTimeout> {
     let is_local = !is_remote && args.can_ask();
     let fail_fast = args.via.is_some() || args.no_follow;
     let timeout = ConnectTimeout::new(&args.target, args.wait, fail_fast, !args.no_follow).local(is_local);
-    let timeout = timeout.advise(advice_while_waiting(args, is_local));
+    let timeout = timeout.advise(advice::channels::while_waiting(args, is_local));
     let timeout = if args.all { timeout.of_pattern() } else { timeout };
     let warns = is_local && !node.is_holder();
     Ok(if warns { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })

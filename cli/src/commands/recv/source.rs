@@ -11,7 +11,7 @@ use netchan_pipeline::{Selection, Source};
 use netchan_proto::limits::PEER_TIMEOUT;
 use tokio::time::{Instant, timeout};
 
-use crate::args;
+use crate::args::{self, is_future};
 use crate::connect::timeout::{ConnectTimeout, answered};
 use crate::connect::via;
 use crate::terminal::progress::{Progress, Unit};
@@ -19,9 +19,6 @@ use crate::terminal::status::Status;
 
 /// How long to wait for the number of records, which only a progress bar needs.
 const INFO_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How much the clock of another machine may be ahead of this one.
-const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -51,11 +48,6 @@ fn check_times(args: &args::Recv) -> Result<()> {
         bail!("--since {} is in the future: there are no such records yet{advice}", time::in_message(since));
     }
     Ok(())
-}
-
-/// Whether the time is later than that of any clock.
-pub(super) fn is_future(time: Timestamp, now: Timestamp) -> bool {
-    time > now.plus_nanos(CLOCK_SKEW.as_nanos() as i64)
 }
 
 fn check_channel(args: &args::Recv) -> Result<bool> {
@@ -195,7 +187,7 @@ pub(super) async fn wait_for_match(
 /// Whether the time of `--until` is over by any clock, so that nothing is worth waiting for.
 fn is_past(args: &args::Recv) -> bool {
     let now = time::now();
-    args.until.is_some_and(|until| until.at(now).plus_nanos(CLOCK_SKEW.as_nanos() as i64) < now)
+    args.until.is_some_and(|until| is_future(now, until.at(now)))
 }
 
 /// The records that the arguments ask for.

@@ -11,6 +11,7 @@ use super::input::record_builder;
 use super::options::split;
 use super::sender::{Channel, ChannelSender};
 use super::{SHUTDOWN, connect_timeout, failures, start_node, values};
+use crate::advice::errors::{KEY_OPTIONS, with_outcome};
 use crate::args;
 use crate::connect::existing;
 use crate::exit::Exit;
@@ -18,7 +19,6 @@ use crate::input::Step;
 use crate::input::files::{self, Reading};
 use crate::stop::Stop;
 use crate::terminal::formats;
-use crate::terminal::hints::{KEY_OPTIONS, with_outcome};
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 

@@ -13,9 +13,9 @@ use super::connections::Events;
 use super::full;
 use super::sender::ChannelSender;
 use super::sources::OpenLogs;
+use crate::advice::errors::{SEALED, with_outcome};
 use crate::connect::timeout::ConnectTimeout;
 use crate::terminal::events::{self, reason};
-use crate::terminal::hints::{SEALED, with_outcome};
 use crate::terminal::status::Status;
 
 /// How long the disk must be full at least: retention may free space at once.

@@ -1,9 +1,9 @@
 //! `netchan send`: sends the records of an input into a channel, and ends when they are durable.
 //!
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
-//! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
+//! [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`] and [`named_fields`] report what was sent, and what not, as [`marked`] does to receivers.
+//! [`acks`] and [`invalid`] report what was sent, and what not, as [`marked`] does to receivers.
 //! [`following`] starts the library's reader with the command's [`options`], and prints its [`file_events`]. [`forgotten`] and [`followed`] refuse a command that
 //! contradicts an earlier one. [`atomic`] sends deletions, and records on a condition.
 
@@ -19,9 +19,7 @@ mod full;
 mod input;
 mod invalid;
 mod marked;
-mod named_fields;
 mod options;
-mod order;
 mod rate;
 mod sender;
 mod sending;
@@ -44,16 +42,18 @@ use self::marked::Marked;
 use self::options::split;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
+use crate::advice::errors::with_outcome;
+use crate::advice::order;
 use crate::args;
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::http::MetricsPort;
+use crate::input::kinds;
 use crate::open_nodes;
 use crate::settings::{node, reload, tokens};
 use crate::stop::{Hangup, Stop};
-use crate::terminal::hints::with_outcome;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -92,7 +92,7 @@ enum End {
 }
 
 pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
-    order::check(&args, status)?;
+    status.show(order::check(&args, kinds::of_path, kinds::is_stdin_a_device())?);
     let target: Target = args.target.parse()?;
     if args.via.is_some() && target.remote.is_some() {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");

@@ -1,8 +1,7 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once, [`processes`] and [`guard`] end what it has started, and [`advice`] explains surprises.
+//! [`command`] runs it once, and [`processes`] and [`guard`] end what it has started.
 
-mod advice;
 mod command;
 pub(crate) mod guard;
 mod processes;
@@ -12,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ErrorKind, Event, Job, Node, Pattern, Stopper, Target, Worker, parse_pattern};
+use netchan::{CursorName, ErrorKind, Event, Job, Node, Pattern, Stopper, Target, Worker, parse_pattern};
+use netchan_pipeline::patience::RECONNECT;
 use netchan_proto::groups::UNSTORED;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -20,9 +20,8 @@ use tokio::time::{Instant, sleep};
 
 use self::command::{Attempt, JobCommand};
 use self::serial::STDERR;
-use crate::args;
 use crate::connect::members::Found;
-use crate::connect::timeout::{ConnectTimeout, RECONNECT};
+use crate::connect::timeout::ConnectTimeout;
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
 use crate::open_nodes;
@@ -30,6 +29,7 @@ use crate::stop::{Hangup, Stop};
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+use crate::{advice, args};
 
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
@@ -64,7 +64,8 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
         };
         find_channel(&node, &target, &args, status).await?;
         let target = located(&node, target, &args, status).await;
-        advice::warn_of_cursor(&node, &target, &args.group, status).await;
+        let skipped = skipped(&node, &target.to_string(), &args.group).await.unwrap_or(0);
+        status.show(advice::work::skipped_jobs(&target, &args.group, skipped));
         anyhow::Ok(only_reporting(&args.target))
     };
     let outage = tokio::select! {
@@ -84,7 +85,7 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     };
     let exit = working.run(worker, args.jobs.into(), outage, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
-    exit.map_err(|error| advice::explain(error, &args.target))
+    exit.map_err(|error| advice::work::explain(error, &args.target))
 }
 
 /// Reports an outage without a limit: a worker that has its channel gives up by itself.
@@ -111,7 +112,7 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             }
             Err(error) if error.kind() == ErrorKind::NoChannel => Event::Waiting,
             Err(why) if why.is_retryable() => Event::Lost { why, retry_in: LOOK_PAUSE },
-            Err(error) => return Err(advice::explain(error.into(), &args.target)),
+            Err(error) => return Err(advice::work::explain(error.into(), &args.target)),
         };
         if seen != Some(std::mem::discriminant(&event)) {
             seen = Some(std::mem::discriminant(&event));
@@ -125,6 +126,16 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
     }
     timeout.report_connected(status);
     Ok(())
+}
+
+/// The records before a cursor that is no group yet. `None` also if the node does not tell.
+async fn skipped(node: &Node, channel: &str, name: &CursorName) -> Option<u64> {
+    let cursor = node.cursors(channel).await.ok()?.into_iter().find(|cursor| cursor.key.cursor == *name)?;
+    if node.groups(channel).await.ok()?.iter().any(|group| group.key == cursor.key) {
+        return None;
+    }
+    let info = node.info(channel).await.ok()?;
+    info.next.0.saturating_sub(info.first.0).checked_sub(cursor.behind(&info)?)
 }
 
 /// The channel with the address of its node, if that is another member of the cluster.

@@ -55,8 +55,17 @@ pub(super) struct Receiving<'a> {
     keeps_place: bool,
     /// Where it began. Empty if `--last` has looked through the earlier records too.
     first: ChannelPositions,
-    /// Advice for a filter that matches no record.
-    filter_advice: Option<String>,
+}
+
+/// What a run has received, as far as advice depends on it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outcome {
+    /// No record was received.
+    pub(super) is_empty: bool,
+    /// There were records, and the filter has left out all of them.
+    pub(super) has_matched_nothing: bool,
+    /// It has reached the end of a channel that is not empty.
+    pub(super) is_after_last_record: bool,
 }
 
 impl<'a> Receiving<'a> {
@@ -80,7 +89,6 @@ impl<'a> Receiving<'a> {
             } else {
                 source.positions()
             },
-            filter_advice: super::notices::filter_advice(args),
             export: Export::new(exporter, source, commit_every).reached(timeout.is_local()),
             records: Records::new(args, stop.clone(), status),
             exec,
@@ -96,45 +104,35 @@ impl<'a> Receiving<'a> {
             status,
             target: args.target.clone(),
             output: args.output.clone(),
-            keeps_place: args.position.is_some() || args.cursor.is_some(),
+            keeps_place: args.keeps_place(),
         }
     }
 
     /// Leaves out the records after `bound`, unless a saved position would pass them.
-    pub(super) fn end_at(&mut self, bound: Bound) {
-        self.records.bound = Some(bound).filter(|_| !self.keeps_place);
+    pub(super) fn end_at(&mut self, bound: Option<Bound>) {
+        self.records.bound = bound.filter(|_| !self.keeps_place);
     }
 
-    /// Says what the filter may have been meant to be, if none of the records matched. `has_fields` if they are known to have its fields.
-    pub(super) fn explain_nothing(&self, has_fields: bool) {
+    pub(super) fn outcome(&self) -> Outcome {
+        let positions = self.export.source().positions();
         let has_passed = |(channel, position): (&ChannelName, &Position)| {
             self.first.get_in(channel, position.log).map_or(Offset::ZERO, |first| first.offset)
                 < position.offset
         };
-        if let Some(advice) = &self.filter_advice
-            && !(has_fields && advice == super::notices::CHECK_FIELDS)
-            && self.records.received == 0
-            && self.export.first_unfinished().is_none()
-            && self.export.source().positions().iter().any(has_passed)
-        {
-            self.status.tell(format_args!("no record matched the filter: {advice}"));
+        let is_empty = self.records.received == 0;
+        Outcome {
+            is_empty,
+            has_matched_nothing: is_empty
+                && self.export.first_unfinished().is_none()
+                && positions.iter().any(has_passed),
+            is_after_last_record: self.is_at_end
+                && positions.iter().any(|(_, position)| position.offset > Offset::ZERO),
         }
     }
 
     /// The exit code, as far as there is no error.
     pub(super) fn exit(&self) -> Exit {
         self.exit
-    }
-
-    /// Returns whether no record was received.
-    pub(super) fn is_empty(&self) -> bool {
-        self.records.received == 0
-    }
-
-    /// Returns whether it has reached the end of a channel that is not empty.
-    pub(super) fn is_after_last_record(&self) -> bool {
-        self.is_at_end
-            && self.export.source().positions().iter().any(|(_, position)| position.offset > Offset::ZERO)
     }
 
     /// Receives until the end, a stop, or so many records as are wanted. `reader_gone` is ready when nobody reads the output.

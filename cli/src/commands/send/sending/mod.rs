@@ -25,10 +25,10 @@ use super::full;
 use super::input::Steps;
 use super::invalid::InvalidLines;
 use super::marked::Marked;
-use super::named_fields::NamedFields;
 use super::rate::RateLimit;
 use super::sender::{Channel, ChannelSender};
 use super::sources::{OpenLogs, Sources};
+use crate::advice::named_fields::NamedFields;
 use crate::args;
 use crate::input::Step;
 use crate::terminal::formats;
@@ -137,7 +137,7 @@ impl Sending {
             invalid: InvalidLines::open(args, status)?,
             marked,
             advice: None,
-            fields: NamedFields::new(args, options.split.word(), status),
+            fields: NamedFields::new(args, options.split.word()),
             rate: args.rate.map(RateLimit::new),
             files: Vec::new(),
             times: Counts::default(),
@@ -281,7 +281,7 @@ impl Sending {
         if let Some(invalid) = &self.invalid {
             invalid.report();
         }
-        self.fields.report();
+        self.status.show(self.fields.report());
         self.report_times();
     }
 
@@ -314,7 +314,8 @@ impl Sending {
             let sent = if is_plain && !piece.unterminated {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
-                let sent = source.send_built(piece, &mut self.fields, self.marked.as_mut()).await;
+                let sent =
+                    source.send_built(piece, &mut self.fields, self.marked.as_mut(), self.status).await;
                 if let Some(warning) = source.lines.times.as_mut().and_then(LineTimes::take_warning) {
                     let Source { name, lines, .. } = source;
                     self.status.warn_often(
@@ -444,7 +445,7 @@ impl Sending {
             && let Ok(id) = channel.id(&self.first).await
         {
             let producer = self.first.logs().first().and_then(|log| Some(log.publisher()?.producer_id()));
-            // Without their journals, such a run sends the files again, with a notice.
+            // Without their ledgers, such a run sends the files again, with a notice.
             let _ = once::remember(options, std::mem::take(&mut self.files), id, producer, self.sent);
         }
     }
@@ -490,6 +491,7 @@ impl Source {
         piece: Piece<'_>,
         fields: &mut NamedFields,
         marked: Option<&mut Marked>,
+        status: Status,
     ) -> Result<Option<Result<Sent, Error>>, netchan_formats::Error> {
         let line = self.lines.read;
         let Some(record) = self.lines.record(piece)? else { return Ok(None) };
@@ -498,7 +500,7 @@ impl Source {
         {
             return Ok(Some(Err(error)));
         }
-        fields.count(&record, &self.name, line);
+        status.show(fields.count(&record, &self.name, line));
         match (self.keys, record.as_record().key) {
             (Keys::NoneYet, Some(_)) => self.keys = Keys::All,
             (Keys::All, None) => {

@@ -2,20 +2,25 @@
 
 use std::time::Duration;
 
-use netchan::{Filter, Record};
-use netchan_formats::{json, time};
+use netchan::{Filter, Record, Timestamp};
+use netchan_formats::json;
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term};
 
-use super::source::is_future;
-use crate::args;
+use crate::args::{self, is_future};
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
 /// Says if the event time of the value is late or in the future. `terms` are those of the filter. If `is_quiet`, only what misleads that is said.
-pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet: bool) -> Vec<String> {
+pub(super) fn hints(
+    record: &Record,
+    terms: &[Term],
+    args: &args::Recv,
+    is_quiet: bool,
+    now: Timestamp,
+) -> Vec<String> {
     let mut hints = Vec::new();
     let Some(event_time) = record.event_time() else { return hints };
     let bounds =
@@ -30,7 +35,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None if is_quiet => None,
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.first_timestamp()).then_some(
-            match args.position.is_some() || args.cursor.is_some() {
+            match args.keeps_place() {
                 true => ": --current goes by the order of sending",
                 false => ": --current goes by the order of sending, unless --by event-time is given",
             },
@@ -39,7 +44,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet
     hints.extend(advice.map(|advice| {
         format!("the current value has an old event time, so it was sent late or its clock is wrong{advice}")
     }));
-    if bounds == 1 && is_future(event_time, time::now()) {
+    if bounds == 1 && is_future(event_time, now) {
         hints.push(
             "the event time of the current value is in the future, so that the filter takes it as fresh until then; `or header.event-time > now` finds such values"
                 .into(),
@@ -49,7 +54,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet
 }
 
 /// Says if the value is empty, or if the filter passes over it for want of a number or a time.
-pub(super) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
+pub(crate) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
     if record.payload.trim_ascii().is_empty() {
         return Some("the current value is an empty line".into());
     }

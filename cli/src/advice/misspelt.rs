@@ -17,7 +17,7 @@ const MAX_NAMES: usize = 12;
 const SENSOR_FIELDS: [&str; 6] = ["sensor", "id", "name", "device", "room", "host"];
 
 /// The parts of records that a command line names.
-pub(super) struct Names {
+pub(crate) struct Names {
     terms: Vec<Term>,
     /// The paths of the JSON fields in the format.
     printed: Vec<Vec<String>>,
@@ -26,12 +26,12 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new(args: &args::Recv) -> Names {
+    pub(crate) fn new(args: &args::Recv) -> Names {
         let printed = args.format.iter().flat_map(Template::json_fields).map(<[String]>::to_vec);
         Names {
             terms: args.filter.as_ref().map(Filter::terms).unwrap_or_default(),
             printed: printed.collect(),
-            saves: args.position.is_some() || args.cursor.is_some(),
+            saves: args.keeps_place(),
         }
     }
 
@@ -39,12 +39,12 @@ impl Names {
         &self.terms
     }
 
-    pub(super) fn has_json(&self) -> bool {
+    pub(crate) fn has_json(&self) -> bool {
         self.terms.iter().any(|term| matches!(term.field, Field::Json(_)))
     }
 
     /// Returns true if no record can give a hint.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         let has_header = self.terms.iter().any(|term| matches!(term.field, Field::Header(_)));
         !self.has_json() && !has_header && !self.terms.iter().any(compares_payload)
     }
@@ -87,7 +87,7 @@ impl Names {
     }
 
     /// Returns the reasons why the filter does not apply to a channel's latest record.
-    pub(super) fn hints(&self, record: &Record) -> Vec<String> {
+    pub(crate) fn hints(&self, record: &Record) -> Vec<String> {
         let json = json_of(record);
         let hint = |term: &Term| Some(self.hint(term, record, &json)? + self.effect(&term.field));
         self.terms.iter().filter_map(hint).collect()

@@ -4,17 +4,14 @@
 //! file, though: then the names have to show that this is meant.
 
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 use anyhow::{Result, bail};
 use netchan::Target;
 
+use super::{Look, PathKind};
 use crate::args;
-use crate::terminal::status::Status;
+use crate::terminal::status::Notice;
 
 /// The most files in a message.
 const MAX_SHOWN: usize = 3;
@@ -23,42 +20,48 @@ const MAX_SHOWN: usize = 3;
 ///
 /// # Errors
 /// Says how the command is to be typed.
-pub(super) fn check(args: &args::Send, status: Status) -> Result<()> {
-    let (shown, channel, files) = (&args.target, Path::new(&args.target), &args.files);
-    if let Some(address) = files.iter().find(|file| is_address(file)) {
+pub(crate) fn check(args: &args::Send, look: Look, is_stdin_a_device: bool) -> Result<Option<Notice>> {
+    let args::Send { target: shown, files, .. } = args;
+    let channel = Path::new(shown);
+    if let Some(address) = files.iter().find(|file| is_address(file) && !look(file).exists()) {
         bail!(
             "there is no file {}, which looks like a channel: the channel comes first, as in `{}`",
             address.display(),
             command(args, Some(address))
         );
     }
-    let is_file = is_input(channel);
+    // A program is often named as its channel.
+    let is_file = matches!(look(channel), PathKind::EmptyFile | PathKind::OtherFile);
     if files.is_empty() {
-        if is_file && !args.seal && args.delete_key.is_empty() && is_device(&io::stdin()) {
+        if is_file && !args.seal && args.delete_key.is_empty() && is_stdin_a_device {
             bail!(
                 "{shown} is a file, and no channel is named: to send it, type `{}`; to send stdin to a channel called {shown}, \
                  add -",
                 command(args, None)
             );
         }
-        return Ok(());
+        return Ok(None);
     }
     // Many a channel has the name of a directory. The command cannot be meant so if it would fail.
-    let is_directory = channel.is_dir() && !args.follow && !files.iter().any(|file| file.exists());
+    let is_directory =
+        look(channel) == PathKind::Directory && !args.follow && !files.iter().any(|file| look(file).exists());
     let has_same_name = files.iter().any(|file| file.file_name() == channel.file_name());
     if has_same_name || !is_file && !is_directory {
-        return Ok(());
+        return Ok(None);
     }
     let Some(file) = files.iter().find(|file| !is_surely_a_file(file, channel)) else {
         if is_file
             && channel.extension().is_some()
             && files.iter().any(|file| file.is_absolute() || file.starts_with(".."))
         {
-            status.warn(format_args!("{shown} is taken as the channel, and the file of that name is not sent: the channel comes first"));
+            let text = format!(
+                "{shown} is taken as the channel, and the file of that name is not sent: the channel comes first"
+            );
+            return Ok(Some(Notice::Warn(text)));
         }
-        return Ok(());
+        return Ok(None);
     };
-    let misplaced = files.iter().find(|file| file.extension().is_none() && !file.exists());
+    let misplaced = files.iter().find(|file| file.extension().is_none() && !look(file).exists());
     if is_directory {
         bail!(
             "there is no file {}. If the directory {shown} is to be sent, the channel comes first, as in `{}`",
@@ -93,21 +96,11 @@ fn command(args: &args::Send, channel: Option<&Path>) -> String {
     words.join(" ")
 }
 
-/// Whether a FILE that does not exist is written as a channel of another node.
+/// Whether a FILE is written as a channel of another node.
 fn is_address(file: &Path) -> bool {
     let text = file.to_string_lossy();
     let is_place = text.starts_with('@') && text.contains('/');
-    (is_place || text.parse::<Target>().is_ok_and(|target| target.remote.is_some())) && !file.exists()
-}
-
-/// Whether the user may want to send this file. A program is often named as its channel.
-fn is_input(path: &Path) -> bool {
-    let is_program = || {
-        let mut first = [0; 4];
-        let read = File::open(path).and_then(|mut file| file.read(&mut first));
-        read.is_ok() && (first == *b"\x7fELF" || first.starts_with(b"#!"))
-    };
-    path.is_file() && !is_program()
+    is_place || text.parse::<Target>().is_ok_and(|target| target.remote.is_some())
 }
 
 /// Whether a FILE is written as no channel is, or looks more like a file than `channel`.
@@ -116,12 +109,6 @@ fn is_surely_a_file(file: &Path, channel: &Path) -> bool {
     file == Path::new("-")
         || is_path(file) && !is_path(channel)
         || file.extension().is_some() && channel.extension().is_none()
-}
-
-/// Whether nobody has redirected an input here: a terminal or /dev/null.
-fn is_device(stdin: &io::Stdin) -> bool {
-    let file = stdin.as_fd().try_clone_to_owned().map(File::from);
-    file.and_then(|file| file.metadata()).is_ok_and(|metadata| metadata.file_type().is_char_device())
 }
 
 /// A word as a shell takes it.
