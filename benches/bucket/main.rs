@@ -98,8 +98,8 @@ async fn round() -> Result<Vec<(&'static str, f64)>> {
         ("  in small PUTs", safe_delay / put_delay),
         ("acknowledgement, ms, without a bucket", local_delay),
         ("acknowledgement, ms, JetStream", jetstream_delay),
-        ("journal PUTs/s, 1 channel", one_entries),
-        ("journal PUTs/s, 1,000 channels", many_entries),
+        ("entries/s, 1 channel", one_entries),
+        ("entries/s, 1,000 channels", many_entries),
         ("requests/s, 1 channel", one_requests),
         ("requests/s, 1,000 channels", many_requests),
     ])
@@ -199,7 +199,7 @@ async fn rate_and_delay(parent: &Path, bucket: Option<BucketOptions>) -> Result<
     Ok((rate, delay))
 }
 
-/// Returns the journal PUTs, and all requests, a second at a steady load.
+/// Returns the entries, and all requests, a second at a steady load.
 async fn request_rates(bucket: Option<BucketOptions>, channels: usize) -> Result<[f64; 2]> {
     let (_dir, node) = start_node(&std::env::temp_dir(), bucket).await?;
     let opening: JoinSet<_> = (0..channels).map(|number| node.sender(format!("c{number}")).open()).collect();

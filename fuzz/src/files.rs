@@ -20,7 +20,7 @@ const NAMES: [&str; 12] = [
 ];
 const TEXTS: [&[u8]; 6] = [b"", b"a\n", b"a\na\n", b"a\nb\n", b"a\nb\nc\n", b"d\n"];
 
-/// The channel's count, a line with its note, and the content of a journal.
+/// The channel's count, a line with its note, and the content of a ledger.
 pub fn file_journal(data: &[u8]) {
     let mut input = Operations::new(data);
     fuzzing::journal(input.byte().into(), &input.line(), input.rest());

@@ -139,7 +139,7 @@ fn report_losses(restored: &Restored, status: Status) {
     }
     if restored.is_cut_short {
         status.warn(format_args!(
-            "all changes after entry {} of the journal are lost, also new channels",
+            "all changes after entry {} of the chain are lost, also new channels",
             restored.status.entry
         ));
     }

@@ -141,7 +141,7 @@ fn create_dir(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives what root has created the owner of its directory, who could otherwise keep no journal there afterwards.
+/// Gives what root has created the owner of its directory, who could otherwise keep no ledger there afterwards.
 fn inherit_owner(path: &Path) {
     let parent = path.parent().and_then(|parent| parent.metadata().ok());
     let is_of_root = path.symlink_metadata().is_ok_and(|new| new.uid() == 0);

@@ -126,7 +126,7 @@ pub enum EventKind {
     Format(Warning),
     /// The last run has split the file in another way.
     OtherSplit,
-    /// The journal of the log cannot be saved.
+    /// The ledger of the log cannot be saved.
     NotSaved(io::Error),
 }
 

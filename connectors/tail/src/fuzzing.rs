@@ -4,27 +4,27 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::disk::{SECOND, Stat};
-use crate::journal::note::Note;
-use crate::journal::{Agreement, Generation, Location, Position, State, legacy, store};
+use crate::ledger::note::Note;
+use crate::ledger::{Agreement, Generation, Location, Position, State, legacy, store};
 use crate::mark::{self, Checksum, Ends, Mark};
 use crate::names::Rotation;
 use crate::plan::align::align;
 use crate::plan::{Contents, Entry, Role, Scene};
 
-/// Reads a journal or an earlier release's list, and reconciles it with a channel.
+/// Reads a ledger or an earlier release's list, and reconciles it with a channel.
 pub fn journal(count: u64, note: &str, saved: &[u8]) {
-    let mut journal = store::decode(saved)
-        .map(|(journal, _)| journal)
+    let mut ledger = store::decode(saved)
+        .map(|(ledger, _)| ledger)
         .or_else(|| legacy::parse_list(saved))
         .unwrap_or_default();
     let note = Note::parse(note).filter(|note| note.sequence <= count);
-    if let (Agreement::Foreign, Some(note)) = (journal.reconcile(count, note.as_ref()), note) {
-        journal.import(&note);
+    if let (Agreement::Foreign, Some(note)) = (ledger.reconcile(count, note.as_ref()), note) {
+        ledger.import(&note);
     }
-    assert!(note.is_none() || journal.sequence <= count);
+    assert!(note.is_none() || ledger.sequence <= count);
     assert_eq!(
-        store::encode(&journal).ok().and_then(|bytes| store::decode(&bytes)).map(|(again, _)| again),
-        Some(journal)
+        store::encode(&ledger).ok().and_then(|bytes| store::decode(&bytes)).map(|(again, _)| again),
+        Some(ledger)
     );
 }
 

@@ -5,7 +5,7 @@ mod disk;
 mod event;
 mod follower;
 mod fs;
-mod journal;
+mod ledger;
 mod log;
 mod mark;
 mod options;

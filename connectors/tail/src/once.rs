@@ -1,4 +1,4 @@
-//! Files that the program `netchan` sends once, without notes. A journal for each lets a later follower go on after their lines.
+//! Files that the program `netchan` sends once, without notes. A ledger for each lets a later follower go on after their lines.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -14,8 +14,8 @@ use crate::follower::twins::has_sent_part;
 use crate::fs::content::{Content, Input};
 use crate::fs::inputs::{Pattern, original_of};
 use crate::fs::listing::Listings;
-use crate::journal::store::{self, Store};
-use crate::journal::{Generation, Journal, Kind, Location, Position, State};
+use crate::ledger::store::{self, Store};
+use crate::ledger::{Generation, Kind, Ledger, Location, Position, State};
 use crate::mark::{Checksum, Ends, hash_of_split};
 use crate::names;
 use crate::options::Options;
@@ -86,10 +86,10 @@ impl Read for Reader {
     }
 }
 
-/// Saves journals for files whose records are durable. They are among the first `count` of the producer, if there was one.
+/// Saves ledgers for files whose records are durable. They are among the first `count` of the producer, if there was one.
 ///
 /// # Errors
-/// The directory for journals cannot be written.
+/// The directory for ledgers cannot be written.
 pub fn remember(
     options: &Options,
     files: Vec<ReadFile>,
@@ -98,7 +98,7 @@ pub fn remember(
     count: u64,
 ) -> io::Result<()> {
     let Some(store) = Store::new(Arc::new(RealDisk), options) else { return Ok(()) };
-    // A journal of a later release must not be replaced.
+    // A ledger of a later release must not be replaced.
     store.load().try_for_each(|read| read.map(drop)).map_err(io::Error::other)?;
     let (channel, producer) =
         (Some(u128::from_be_bytes(channel.0)), producer.map(|id| u128::from_be_bytes(id.0)));
@@ -107,19 +107,19 @@ pub fn remember(
         let (key, path) = (!options.key(&file.path), file.path.clone());
         store.save(
             key,
-            &Journal {
+            &Ledger {
                 kind: Kind::Once,
                 path,
                 channel,
                 producer,
                 sequence: count,
                 generations: vec![*file],
-                ..Journal::default()
+                ..Ledger::default()
             },
         )?;
     }
     let all: Vec<_> = store.load().flatten().collect();
-    store::surplus(&RealDisk, all.iter().map(|(key, journal, _)| (*key, journal)).collect())
+    store::surplus(&RealDisk, all.iter().map(|(key, ledger, _)| (*key, ledger)).collect())
         .into_iter()
         .for_each(|key| store.remove(key));
     Ok(())
@@ -141,7 +141,7 @@ pub fn sent_before(options: &Options, files: &[&Path]) -> Vec<SentBefore> {
     let Some(store) = Store::new(Arc::new(RealDisk), options).filter(|_| !files.is_empty()) else {
         return Vec::new();
     };
-    let logs: Vec<Journal> = store
+    let logs: Vec<Ledger> = store
         .load()
         .flatten()
         .filter(|(key, it, _)| *key == options.key(&it.path))
@@ -179,7 +179,7 @@ pub fn sent_before(options: &Options, files: &[&Path]) -> Vec<SentBefore> {
     found
 }
 
-/// Moves the journals in a directory to the new ids of their channels, durably.
+/// Moves the ledgers in a directory to the new ids of their channels, durably.
 ///
 /// # Errors
 /// The directory cannot be written.

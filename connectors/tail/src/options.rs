@@ -51,7 +51,7 @@ impl Identity {
 pub struct Options {
     /// The channel that gets the records.
     pub channel: ChannelName,
-    /// Any text that tells the channel from others of its name, such as its node's address. Each has its own journals.
+    /// Any text that tells the channel from others of its name, such as its node's address. Each has its own ledgers.
     pub address: String,
     /// By default [`Identity::of_machine`].
     pub identity: Identity,
@@ -59,7 +59,7 @@ pub struct Options {
     pub inputs: Vec<PathBuf>,
     /// Files that the program writes itself. They are never read.
     pub excluded: Vec<PathBuf>,
-    /// The directory for journals. Without it, a run knows only the last two files of each log, from the channel.
+    /// The directory for ledgers. Without it, a run knows only the last two files of each log, from the channel.
     pub state_dir: Option<PathBuf>,
     /// Goes on for ever, which is the default. Otherwise the run ends at the present end of the files.
     pub follows: bool,

@@ -7,8 +7,8 @@ use netchan_formats::csv::Table;
 use netchan_formats::{Chunk, InputError, Piece};
 use netchan_proto::Timestamp;
 
-use crate::journal::Key;
-use crate::journal::note::Note;
+use crate::ledger::Key;
+use crate::ledger::note::Note;
 use crate::mark::Ends;
 
 /// The next thing to do for a producer. Steps are to be taken in order.

@@ -94,7 +94,7 @@ impl Garbage {
     pub(super) fn has(&self, object: Object) -> bool {
         let is_old = match object {
             Object::Data { term, number } => (term, number) < self.next_data,
-            // The checkpoint's own entry stays: a chain of void claims cannot pass it.
+            // The checkpoint's own entry stays: a series of void claims cannot pass it.
             Object::Entry(number) | Object::Checkpoint(number) => number < self.checkpoint,
         };
         is_old && !self.needed.contains(&object)

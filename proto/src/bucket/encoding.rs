@@ -21,7 +21,7 @@ impl Entry {
     pub fn encode(&self) -> Bytes {
         let mut out = ENTRY.to_vec();
         out.put_u64_le(self.number);
-        out.put_slice(&self.journal);
+        out.put_slice(&self.chain);
         out.put_slice(&self.writer);
         out.put_slice(&self.previous);
         put_owner(&mut out, self.kind, self.takeover);
@@ -48,7 +48,7 @@ impl Manifest {
     pub fn encode(&self) -> Bytes {
         let mut out = CHECKPOINT.to_vec();
         out.put_u64_le(self.number);
-        out.put_slice(&self.journal);
+        out.put_slice(&self.chain);
         out.put_slice(&self.hash);
         put_owner(&mut out, self.kind, self.takeover);
         for number in [self.changed, self.next_data, self.claims.len() as u64].iter().chain(&self.claims) {
@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
     fn entry(&mut self) -> Option<Entry> {
         let mut entry = Entry {
             number: self.number()?,
-            journal: self.array()?,
+            chain: self.array()?,
             writer: self.array()?,
             previous: self.array()?,
             kind: self.kind()?,
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
     fn checkpoint_header(&mut self) -> Option<Manifest> {
         Some(Manifest {
             number: self.number()?,
-            journal: self.array()?,
+            chain: self.array()?,
             hash: self.array()?,
             kind: self.kind()?,
             takeover: self.takeover()?,

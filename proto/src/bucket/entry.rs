@@ -1,4 +1,4 @@
-//! An entry of the journal: changes to files, which count together or not at all.
+//! An entry of the chain: changes to files, which count together or not at all.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -78,13 +78,13 @@ pub enum EntryKind {
     Release,
 }
 
-/// An entry of the journal.
+/// An entry of the chain.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place in the journal, from 1.
+    /// Its place in the chain, from 1.
     pub number: u64,
-    /// The identity of the journal.
-    pub journal: [u8; 16],
+    /// The identity of the chain.
+    pub chain: [u8; 16],
     /// Random for each start of a node, so that no two nodes write the same bytes.
     pub writer: [u8; 16],
     /// The SHA-256 of the entry before it.

@@ -1,4 +1,4 @@
-//! All files after an entry of the journal. A checkpoint stores this.
+//! All files after an entry of the chain. A checkpoint stores this.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use super::names::{FileName, Object};
 /// The result of all entries up to one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// The number of that entry; 0 for an empty journal.
+    /// The number of that entry; 0 for an empty chain.
     pub number: u64,
     /// Its SHA-256.
     pub hash: [u8; 32],
-    /// The identity of the journal.
-    pub journal: [u8; 16],
+    /// The identity of the chain.
+    pub chain: [u8; 16],
     /// The entry's kind.
     pub kind: EntryKind,
     /// The entry's takeover time.
@@ -69,7 +69,7 @@ impl Manifest {
     #[must_use]
     pub fn is_next(&self, entry: &Entry) -> bool {
         let is_same =
-            if self.number == 0 { entry.kind == EntryKind::Claim } else { entry.journal == self.journal };
+            if self.number == 0 { entry.kind == EntryKind::Claim } else { entry.chain == self.chain };
         is_same && entry.number == self.number + 1 && entry.previous == self.hash
     }
 
@@ -78,7 +78,7 @@ impl Manifest {
     /// # Errors
     /// Says which change does not fit the files. The manifest is of no use then.
     pub fn apply(&mut self, entry: Entry, hash: [u8; 32]) -> Result<(), &'static str> {
-        (self.number, self.hash, self.journal) = (entry.number, hash, entry.journal);
+        (self.number, self.hash, self.chain) = (entry.number, hash, entry.chain);
         (self.kind, self.takeover) = (entry.kind, entry.takeover);
         if entry.kind == EntryKind::Claim {
             self.claims.push(entry.number);

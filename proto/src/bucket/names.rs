@@ -98,7 +98,7 @@ pub enum Object {
         /// Counts the data objects of the term.
         number: u64,
     },
-    /// An entry of the journal.
+    /// An entry of the chain.
     Entry(u64),
     /// All files after an entry.
     Checkpoint(u64),

@@ -91,7 +91,7 @@ pub struct BucketStatus {
     pub mode: BucketMode,
     /// The node's role.
     pub role: BucketRole,
-    /// The number of the newest journal entry that the node knows.
+    /// The number of the newest chain entry that the node knows.
     pub entry: u64,
     /// Bytes that an owner has yet to upload, or any other node to fetch.
     pub lag_bytes: u64,
@@ -105,7 +105,7 @@ pub struct BucketStatus {
     pub uploaded_bytes: u64,
     /// Bytes of files that were fetched.
     pub fetched_bytes: u64,
-    /// Journal entries that were created.
+    /// Chain entries that were created.
     pub journal_puts: u64,
     /// Requests of all kinds, with each attempt.
     pub requests: u64,

@@ -149,12 +149,12 @@ counters! {
     BUCKET_ERROR bucket_error = 0x0062, Gauge, Count, "1 while the node has an error with its bucket, otherwise 0.";
     BUCKET_LAG bucket_lag = 0x0063, Gauge, Nanos, "Time for which changes have been waiting to be uploaded or fetched.";
     BUCKET_LAG_BYTES bucket_lag_bytes = 0x0064, Gauge, Bytes, "Bytes that are still to be uploaded or fetched.";
-    BUCKET_ENTRY bucket_entry = 0x0065, Gauge, Count, "Number of the newest entry of the bucket's journal that the node has.";
+    BUCKET_ENTRY bucket_entry = 0x0065, Gauge, Count, "Number of the newest entry of the bucket's chain that the node has.";
     BUCKET_LOCAL bucket_local = 0x0066, Gauge, Bytes, "Bytes of segments on the disk of the bucket owner.";
     BUCKET_EVICTED bucket_evicted = 0x0067, Gauge, Bytes, "Bytes of segments that only the bucket has.";
     BUCKET_UPLOADED bucket_uploaded = 0x0068, Counter, Bytes, "Bytes uploaded to the bucket.";
     BUCKET_FETCHED bucket_fetched = 0x0069, Counter, Bytes, "Bytes fetched from the bucket.";
-    BUCKET_JOURNAL_PUTS bucket_journal_puts = 0x006A, Counter, Count, "Entries written to the bucket's journal.";
+    BUCKET_JOURNAL_PUTS bucket_journal_puts = 0x006A, Counter, Count, "Entries written to the bucket's chain.";
     BUCKET_REQUESTS bucket_requests = 0x006B, Counter, Count, "Requests to the bucket.";
     BUCKET_FAILURES bucket_failures = 0x006C, Counter, Count, "Requests to the bucket that failed.";
     VOLUME_INODES_FREE volume_inodes_free = 0x0070, Gauge, Count, "Free inodes on the volume with the data directory.";

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netchan_proto::bucket::{BucketError, Extent, FileName, Journal, Manifest, Object, RequestId};
+use netchan_proto::bucket::{BucketError, Chain, Extent, FileName, Manifest, Object, RequestId};
 use netchan_proto::{Instant, LogId};
 
 use super::files::{self, disk_error, failed};
@@ -225,18 +225,18 @@ impl Download {
     }
 
     /// Asks for more objects, or says how the round has ended.
-    pub(super) fn poll(&mut self, journal: &mut Journal, now: Instant) -> Result<Option<Round>, BucketError> {
+    pub(super) fn poll(&mut self, chain: &mut Chain, now: Instant) -> Result<Option<Round>, BucketError> {
         while self.asked.len() < PARALLEL
             && self.asked.values().map(|(range, _)| range.end - range.start).sum::<u64>() < MAX_ASKED
             && let Some((object, extents)) = self.wanted.pop_first()
         {
-            if let Some(entry) = journal.kept(object) {
+            if let Some(entry) = chain.kept(object) {
                 self.take(extents, 0, Some(entry))?;
                 continue;
             }
             let ranges = extents.iter().map(|(_, extent)| extent.range());
             let range = ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or_default();
-            self.asked.insert(journal.fetch(object, range.clone(), now), (range, extents));
+            self.asked.insert(chain.fetch(object, range.clone(), now), (range, extents));
         }
         if !self.asked.is_empty() {
             return Ok(None);
@@ -245,7 +245,7 @@ impl Download {
             self.has_cleared_suspects |= self.missing.is_empty();
             return Ok(Some(Round::Again));
         }
-        self.local.iter_mut().for_each(|(file, same)| *same = journal.manifest().len_of(*file));
+        self.local.iter_mut().for_each(|(file, same)| *same = chain.manifest().len_of(*file));
         Ok(Some(Round::Done))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netchan_proto::Instant;
 use netchan_proto::bucket::{
-    BucketError, BucketRole, BucketStatus, Event, Journal, Manifest, Reply, Request, RequestId, Stage,
+    BucketError, BucketRole, BucketStatus, Chain, Event, Manifest, Reply, Request, RequestId, Stage,
 };
 
 use super::follower::{Follower, Goal};
@@ -43,7 +43,7 @@ pub struct Engine {
     disk: Arc<dyn Disk>,
     pub(super) tracker: Arc<Tracker>,
     pub(super) options: BucketOptions,
-    journal: Journal,
+    chain: Chain,
     side: Side,
     role: BucketRole,
     started: Instant,
@@ -72,21 +72,21 @@ impl Engine {
         let tracker = Arc::new(Tracker::new(status, options.local_size, lock, wake, pump, clock));
         // The comparison with the bucket would take records that only the commit journal has for missing.
         journal::Journal::replay(&*disk, journal::read(&*disk)?)?;
-        let mut journal = match goal {
-            Goal::Serve(writer) => Journal::new(Some(writer), now),
-            _ => Journal::restoring(
+        let mut chain = match goal {
+            Goal::Serve(writer) => Chain::new(Some(writer), now),
+            _ => Chain::restoring(
                 selection.as_ref().map(|selection| selection.wanted).unwrap_or_default(),
                 now,
             ),
         };
-        journal.set_history(options.history);
+        chain.set_history(options.history);
         let link = Link::load_durably(&*disk)?;
         let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, selection, link, now);
         Ok(Engine {
             disk,
             tracker,
             options: options.clone(),
-            journal,
+            chain,
             side: Side::Follower(Box::new(follower)),
             role: BucketRole::Starting,
             started: now,
@@ -98,12 +98,12 @@ impl Engine {
 
     /// The next request to send, after a [`step`](Self::step).
     pub fn poll_request(&mut self, now: Instant) -> Option<(RequestId, Request)> {
-        if self.role.is_final() { None } else { self.journal.poll_request(now) }
+        if self.role.is_final() { None } else { self.chain.poll_request(now) }
     }
 
     /// The names between which a listing is needed, if not all are.
     pub fn names_wanted(&self, id: RequestId) -> Option<Range<String>> {
-        self.journal.names_wanted(id)
+        self.chain.names_wanted(id)
     }
 
     pub(super) fn take_restored(&mut self) -> Restored {
@@ -120,30 +120,30 @@ impl Engine {
         {
             self.progress = now;
         }
-        self.journal.handle_reply(id, reply, now);
+        self.chain.handle_reply(id, reply, now);
     }
 
     /// Does what is due. Returns when to call it again at the latest; `None` once the role is final.
     pub fn step(&mut self, now: Instant) -> Option<Instant> {
         if !self.role.is_final() {
-            self.journal.set_time(self.options.clock.now());
+            self.chain.set_time(self.options.clock.now());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
-            let is_sending = matches!(self.journal.stage(), Stage::Claiming | Stage::Appending);
+            let is_sending = matches!(self.chain.stage(), Stage::Claiming | Stage::Appending);
             self.tracker.lease().set_sending(is_sending);
             self.describe(now);
             self.enter(role);
         }
         let own = match &self.side {
             Side::Follower(follower) => follower.deadline(),
-            Side::Owner(owner) => owner.upload.deadline(&self.journal),
+            Side::Owner(owner) => owner.upload.deadline(&self.chain),
         };
-        let deadlines = [own, self.journal.deadline(), Some(now.plus(TICK))];
+        let deadlines = [own, self.chain.deadline(), Some(now.plus(TICK))];
         deadlines.into_iter().flatten().filter(|due| *due > now && !self.role.is_final()).min()
     }
 
     fn handle_events(&mut self, now: Instant) -> Result<(), BucketError> {
-        while let Some(event) = self.journal.poll_event() {
-            let manifest = self.journal.manifest();
+        while let Some(event) = self.chain.poll_event() {
+            let manifest = self.chain.manifest();
             if matches!(event, Event::Claimed | Event::Appended) {
                 self.tracker.announce(|_| self.tracker.lease().renew(self.options.takeover));
             }
@@ -162,7 +162,7 @@ impl Engine {
                     owner.reads.bytes_fetched = follower.bytes_fetched();
                     self.side = Side::Owner(Box::new(owner));
                     if manifest.changed == 0 && manifest.claims.len() > 1 {
-                        self.journal.clean_up(now); // what interrupted first uploads have left
+                        self.chain.clean_up(now); // what interrupted first uploads have left
                     }
                 }
                 (Event::Fetched(id, reply), Side::Owner(owner)) => owner.handle_fetched(id, reply),
@@ -200,12 +200,12 @@ impl Engine {
             }
         }
         let role = match &mut self.side {
-            Side::Owner(owner) => match owner.step(&mut self.journal, patience.is_some(), may_end, now)? {
+            Side::Owner(owner) => match owner.step(&mut self.chain, patience.is_some(), may_end, now)? {
                 true => BucketRole::Closed,
-                false if owner.is_cut_off(&self.journal, now) => BucketRole::CutOff,
+                false if owner.is_cut_off(&self.chain, now) => BucketRole::CutOff,
                 false => BucketRole::Owner,
             },
-            Side::Follower(follower) => match may_end || follower.step(&mut self.journal, now)? {
+            Side::Follower(follower) => match may_end || follower.step(&mut self.chain, now)? {
                 true => BucketRole::Closed,
                 false if follower.is_in_use => BucketRole::Owner,
                 false if follower.is_waiting => BucketRole::Follower,
@@ -218,7 +218,7 @@ impl Engine {
     /// Decides whether a start waits for the bucket, goes ahead without it, or fails. Later trouble is only reported.
     fn go_on_starting(&mut self, now: Instant) -> Result<BucketRole, BucketError> {
         let (waited, is_first) = (now.since(self.progress), self.progress == self.started);
-        let trouble = self.journal.trouble(now);
+        let trouble = self.chain.trouble(now);
         if let Some(refused @ BucketError::Refused(_)) = trouble {
             return Err(refused);
         }
@@ -240,7 +240,7 @@ impl Engine {
     fn trouble(&self, now: Instant) -> Option<BucketError> {
         match &self.side {
             Side::Owner(owner) if owner.upload.trouble.is_some() => owner.upload.trouble.clone(),
-            _ => self.journal.trouble(now),
+            _ => self.chain.trouble(now),
         }
     }
 
@@ -254,7 +254,7 @@ impl Engine {
         let (trouble, url) = (self.trouble(now), self.options.bucket.url());
         let mut tracked = self.tracker.lock();
         let status = &mut tracked.status;
-        self.journal.count(status);
+        self.chain.count(status);
         status.error = trouble.as_ref().map(ToString::to_string);
         let line =
             self.trouble.observe(status.error.as_deref(), status.failed_requests, now.since(self.started));
@@ -262,7 +262,7 @@ impl Engine {
             Side::Follower(follower) if follower.is_in_use => {
                 (status.lag_bytes, status.lag) = (0, now.since(self.started))
             }
-            Side::Follower(follower) => follower.describe(&self.journal, status, now),
+            Side::Follower(follower) => follower.describe(&self.chain, status, now),
             Side::Owner(owner) => owner.describe(status, now),
         }
         drop(tracked);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::bucket::{BucketError, BucketStatus, Journal, Manifest, RequestId, Stage};
+use netchan_proto::bucket::{BucketError, BucketStatus, Chain, Manifest, RequestId, Stage};
 use netchan_proto::{Instant, LogId};
 
 use super::download::{Closed, Comparison, Download, Round};
@@ -43,7 +43,7 @@ pub(super) struct Follower {
     download: Option<Download>,
     /// A round of the download is under way.
     is_fetching: bool,
-    /// The start of the current read of the journal, and of the last one whose files the directory has.
+    /// The start of the current read of the chain, and of the last one whose files the directory has.
     read_at: Instant,
     current_at: Instant,
     next_read: Option<Instant>,
@@ -138,7 +138,7 @@ impl Follower {
         if is_new { selection.files_of(manifest).map(Some) } else { Err(BucketError::NeedsNewDirectory) }
     }
 
-    /// The link between the directory and this journal. Makes the directory a copy if it is empty, or another node has gone on.
+    /// The link between the directory and this chain. Makes the directory a copy if it is empty, or another node has gone on.
     fn relate(&mut self, manifest: &Manifest) -> Result<Link, BucketError> {
         let url = self.options.bucket.url();
         let is_new = self.link.as_ref().is_none_or(|link| link.standing == Standing::Owner(0));
@@ -152,7 +152,7 @@ impl Follower {
         }
         let is_restoring =
             self.goal == Goal::Restore && self.link.as_ref().is_none_or(|link| link.is_restoring);
-        let may_copy = match self.link.as_ref().filter(|link| link.journal == manifest.journal) {
+        let may_copy = match self.link.as_ref().filter(|link| link.chain == manifest.chain) {
             Some(link) if manifest.number < link.entry() => return Err(BucketError::Behind),
             Some(link) if link.is_current(manifest) => return Ok(link.clone()),
             Some(link) if link.standing == Standing::Copy => {
@@ -173,7 +173,7 @@ impl Follower {
         }
         files::set_aside(&*self.disk, manifest)?;
         tombstones::withdraw(&*self.disk, |_| true).map_err(failed("clearing", "replica"))?;
-        Ok(Link { evicts: self.evicts(), is_restoring, ..Link::new(url, manifest.journal, Standing::Copy) })
+        Ok(Link { evicts: self.evicts(), is_restoring, ..Link::new(url, manifest.chain, Standing::Copy) })
     }
 
     /// True if closed segments may be missing on the disk. Only a restore brings evicted ones back: they may not fit.
@@ -199,28 +199,28 @@ impl Follower {
     }
 
     /// Says whether a restore or a mend is complete.
-    pub(super) fn step(&mut self, journal: &mut Journal, now: Instant) -> Result<bool, BucketError> {
+    pub(super) fn step(&mut self, chain: &mut Chain, now: Instant) -> Result<bool, BucketError> {
         if self.next_read.take_if(|due| *due <= now).is_some() {
             self.read_at = now;
-            journal.read(now);
+            chain.read(now);
         }
         let (Some(download), Some(link), true) = (&mut self.download, self.link.clone(), self.is_fetching)
         else {
             return Ok(false);
         };
-        debug_assert_eq!(journal.stage(), Stage::CaughtUp);
-        let Some(round) = download.poll(journal, now)? else { return Ok(false) };
+        debug_assert_eq!(chain.stage(), Stage::CaughtUp);
+        let Some(round) = download.poll(chain, now)? else { return Ok(false) };
         self.is_fetching = false;
         if matches!(round, Round::Done) {
             self.current_at = self.read_at;
         }
-        let manifest = journal.manifest();
+        let manifest = chain.manifest();
         // A directory that has all of the bucket need not wait for itself, nor for an owner that keeps no time.
         let is_entitled = link.standing == Standing::Owner(manifest.term())
             || link.standing != Standing::Copy && manifest.takeover.is_none();
         match (round, self.goal) {
-            (Round::Again, _) => journal.reload(now),
-            (Round::Done, Goal::Serve(_)) if is_entitled || journal.is_vacant() => {
+            (Round::Again, _) => chain.reload(now),
+            (Round::Done, Goal::Serve(_)) if is_entitled || chain.is_vacant() => {
                 download.sync(manifest)?;
                 if manifest.takeover.is_some() && !self.options.is_safe() {
                     tracing::warn!(
@@ -229,8 +229,8 @@ impl Follower {
                 }
                 let is_whole =
                     manifest.takeover.is_some() || manifest.changed == 0 && !self.has_channels()?;
-                journal.claim(
-                    link.journal,
+                chain.claim(
+                    link.chain,
                     (self.options.is_safe() && is_whole).then_some(self.options.takeover),
                     now,
                 );
@@ -239,14 +239,14 @@ impl Follower {
                 self.is_waiting = true;
                 let interval =
                     manifest.takeover.map_or(MAX_POLL_INTERVAL, |time| MAX_POLL_INTERVAL.min(time / POLLS));
-                self.next_read = Some(journal.since().plus(interval).max(now.plus(interval / 10)));
+                self.next_read = Some(chain.since().plus(interval).max(now.plus(interval / 10)));
             }
             (Round::Done, Goal::Restore) => {
                 download.sync(manifest)?;
                 if let Some(selection) = &self.selection {
                     let (files, damage) =
                         (selection.files_of(manifest)?, download.damage.take().unwrap_or_default());
-                    self.restored = salvage(&*self.disk, journal, &files, &damage).map_err(disk_error)?;
+                    self.restored = salvage(&*self.disk, chain, &files, &damage).map_err(disk_error)?;
                     if selection.wanted.at.is_some() {
                         self.restored.lifted = lift_limits(&*self.disk, &files).map_err(disk_error)?;
                     }
@@ -261,7 +261,7 @@ impl Follower {
                 return self
                     .save(Link {
                         evicts: self.evicts(),
-                        ..Link::new(self.options.bucket.url(), link.journal, standing)
+                        ..Link::new(self.options.bucket.url(), link.chain, standing)
                     })
                     .map(|()| true);
             }
@@ -279,7 +279,7 @@ impl Follower {
 
     /// Notes the claim in the directory, before any entry is made from it.
     pub(super) fn handle_claimed(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
-        let link = Link::new(self.options.bucket.url(), manifest.journal, Standing::Owner(manifest.number));
+        let link = Link::new(self.options.bucket.url(), manifest.chain, Standing::Owner(manifest.number));
         self.save(Link { is_safe: self.options.is_safe(), evicts: self.evicts(), ..link })
     }
 
@@ -287,14 +287,14 @@ impl Follower {
         self.download.as_ref().map_or(0, |download| download.bytes_fetched)
     }
 
-    pub(super) fn describe(&self, journal: &Journal, status: &mut BucketStatus, now: Instant) {
-        status.lag_bytes = match journal.stage() {
-            Stage::Reading => journal.appended().max((now.since(self.read_at) >= SLOW_READ).into()),
+    pub(super) fn describe(&self, chain: &Chain, status: &mut BucketStatus, now: Instant) {
+        status.lag_bytes = match chain.stage() {
+            Stage::Reading => chain.appended().max((now.since(self.read_at) >= SLOW_READ).into()),
             _ => self.download.as_ref().map_or(0, |download| download.bytes_left),
         };
         status.lag = if status.lag_bytes > 0 { now.since(self.current_at) } else { Duration::ZERO };
         status.fetched_bytes = self.bytes_fetched();
-        if self.is_waiting && journal.manifest().takeover.is_none() {
+        if self.is_waiting && chain.manifest().takeover.is_none() {
             let what = "this node will not take over: the owner is in backup mode, or has not finished its first upload";
             status.error.get_or_insert_with(|| what.to_owned());
         }

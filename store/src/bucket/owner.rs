@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netchan_proto::Instant;
-use netchan_proto::bucket::{BucketError, BucketStatus, EntryKind, Journal, Manifest, RequestId, Stage};
+use netchan_proto::bucket::{BucketError, BucketStatus, Chain, EntryKind, Manifest, RequestId, Stage};
 
 use super::files::{self, failed};
 use super::options::BucketOptions;
@@ -77,29 +77,29 @@ impl Owner {
     /// With `hurries` the node is stopping, and with `may_end` the bucket has all changes of its store. Says whether it has ended.
     pub(super) fn step(
         &mut self,
-        journal: &mut Journal,
+        chain: &mut Chain,
         hurries: bool,
         may_end: bool,
         now: Instant,
     ) -> Result<bool, BucketError> {
-        if journal.manifest().kind == EntryKind::Release {
+        if chain.manifest().kind == EntryKind::Release {
             return Ok(true);
         }
-        self.reads.step(&self.tracker, journal, now);
+        self.reads.step(&self.tracker, chain, now);
         if hurries {
             self.upkeep.unpin.stop();
         }
-        self.upkeep.step(&self.options, &mut self.upload, journal, now);
-        let is_tidy = !self.upkeep.is_busy() && !journal.is_busy();
-        if may_end && (is_tidy || journal.trouble(now).is_some()) {
+        self.upkeep.step(&self.options, &mut self.upload, chain, now);
+        let is_tidy = !self.upkeep.is_busy() && !chain.is_busy();
+        if may_end && (is_tidy || chain.trouble(now).is_some()) {
             if !self.options.is_safe() {
                 return Ok(true);
             }
-            if journal.stage() == Stage::Idle {
-                journal.release(now);
+            if chain.stage() == Stage::Idle {
+                chain.release(now);
             }
         }
-        self.upload.step(journal, hurries, now).map(|()| false)
+        self.upload.step(chain, hurries, now).map(|()| false)
     }
 
     pub(super) fn handle_fetched(&mut self, id: RequestId, reply: Option<Bytes>) {
@@ -108,8 +108,8 @@ impl Owner {
     }
 
     /// True if a follower may have taken over.
-    pub(super) fn is_cut_off(&self, journal: &Journal, now: Instant) -> bool {
-        self.options.is_safe() && now.since(journal.since()) >= self.options.takeover
+    pub(super) fn is_cut_off(&self, chain: &Chain, now: Instant) -> bool {
+        self.options.is_safe() && now.since(chain.since()) >= self.options.takeover
     }
 
     pub(super) fn describe(&self, status: &mut BucketStatus, now: Instant) {

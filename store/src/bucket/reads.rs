@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::Instant;
-use netchan_proto::bucket::{Extent, FileName, Journal, RequestId};
+use netchan_proto::bucket::{Chain, Extent, FileName, RequestId};
 
 use crate::link::Tracker;
 
@@ -23,8 +23,8 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) fn step(&mut self, tracker: &Tracker, journal: &mut Journal, now: Instant) {
-        let (mut tracked, manifest) = (tracker.lock(), journal.manifest());
+    pub(super) fn step(&mut self, tracker: &Tracker, chain: &mut Chain, now: Instant) {
+        let (mut tracked, manifest) = (tracker.lock(), chain.manifest());
         // An extent that finds no room is wanted again when its reader wakes up.
         let wanted = std::mem::take(&mut tracked.blocks.wanted).into_iter().map(|place| (place, 1));
         let ahead =
@@ -45,7 +45,7 @@ impl Reads {
         drop(tracked);
         for (file, extent) in extents {
             if self.asked.len() < PARALLEL && self.asked.values().all(|asked| *asked != (file, extent)) {
-                self.asked.insert(journal.fetch(extent.object, extent.range(), now), (file, extent));
+                self.asked.insert(chain.fetch(extent.object, extent.range(), now), (file, extent));
             }
         }
         if !was_stalled

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use netchan_proto::bucket::{BucketStatus, FileKind, FileName, Journal, Manifest, Object};
+use netchan_proto::bucket::{BucketStatus, Chain, FileKind, FileName, Manifest, Object};
 use netchan_proto::{ChannelName, LogId, Offset, Settings, Timestamp};
 
 use crate::disk::read::read_exactly;
@@ -30,7 +30,7 @@ pub struct Restored {
     pub lost: Vec<LostRecords>,
     /// Cursors, groups and the notes of senders may be missing or outdated.
     pub lacks_state: bool,
-    /// The salvage has ended before a damaged entry of the journal. All later changes are lost, also new channels.
+    /// The salvage has ended before a damaged entry of the chain. All later changes are lost, also new channels.
     pub is_cut_short: bool,
     /// The channels whose limits a restore of an [earlier time](super::Restore::at) has lifted, each with the retention that it had.
     pub lifted: Vec<(ChannelName, Retention)>,
@@ -61,16 +61,16 @@ pub struct LostRecords {
 /// Repairs those of the `files` on the disk that have `damage`.
 pub(super) fn salvage(
     disk: &dyn Disk,
-    journal: &Journal,
+    chain: &Chain,
     files: &Manifest,
     damage: &BTreeSet<(Object, FileName)>,
 ) -> Result<Restored, StoreError> {
     let objects =
-        damage.iter().map(|(object, _)| *object).chain(journal.passed_over()).chain(journal.cut_off_at());
+        damage.iter().map(|(object, _)| *object).chain(chain.passed_over()).chain(chain.cut_off_at());
     let damaged = BTreeSet::from_iter(objects).iter().map(Object::to_string).collect();
-    let is_cut_short = journal.cut_off_at().is_some();
+    let is_cut_short = chain.cut_off_at().is_some();
     let mut restored =
-        Restored { uploaded_at: journal.uploaded_at(), damaged, is_cut_short, ..Restored::default() };
+        Restored { uploaded_at: chain.uploaded_at(), damaged, is_cut_short, ..Restored::default() };
     let damaged_logs: BTreeSet<LogId> = damage.iter().map(|(_, file)| file.log).collect();
 
     // The state log comes last: it says how the others ended.

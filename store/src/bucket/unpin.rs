@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use netchan_proto::Instant;
-use netchan_proto::bucket::{Extent, FileName, Join, Journal, Manifest, RequestId};
+use netchan_proto::bucket::{Chain, Extent, FileName, Join, Manifest, RequestId};
 
 use super::upload::Upload;
 
@@ -35,11 +35,11 @@ impl Unpin {
     }
 
     /// Returns true once `upload` has got all extents.
-    pub(super) fn step(&mut self, upload: &mut Upload, journal: &mut Journal, now: Instant) -> bool {
+    pub(super) fn step(&mut self, upload: &mut Upload, chain: &mut Chain, now: Instant) -> bool {
         if self.asked.is_empty() && upload.joins.is_empty() {
             upload.joins.extend(self.fetched.drain(..));
             for (file, extent) in self.waiting.drain(..BATCH.min(self.waiting.len())) {
-                self.asked.insert(journal.fetch(extent.object, extent.range(), now), (file, extent));
+                self.asked.insert(chain.fetch(extent.object, extent.range(), now), (file, extent));
             }
         }
         self.waiting.is_empty() && self.asked.is_empty() && self.fetched.is_empty()

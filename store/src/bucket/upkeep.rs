@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::bucket::{FileName, Journal, Manifest};
+use netchan_proto::bucket::{Chain, FileName, Manifest};
 use netchan_proto::{Instant, LogId};
 
 use super::options::BucketOptions;
@@ -60,35 +60,33 @@ impl Upkeep {
         &mut self,
         options: &BucketOptions,
         upload: &mut Upload,
-        journal: &mut Journal,
+        chain: &mut Chain,
         now: Instant,
     ) {
         if self.job.is_none() && upload.has_caught_up && now >= self.next_check {
             self.next_check = now.plus(CHECK_INTERVAL);
             let is_due = now >= self.next_clean_up
-                || journal.entries_since_checkpoint() >= options.checkpoint_entries + self.extra_entries;
+                || chain.entries_since_checkpoint() >= options.checkpoint_entries + self.extra_entries;
             let files = match is_due {
                 true => self.tracker.lock().local.keys().copied().collect(),
-                false => self.choose_evictions(journal.manifest()),
+                false => self.choose_evictions(chain.manifest()),
             };
             if !files.is_empty() {
-                let joins = journal.manifest().joins(&files, options.extent_len);
+                let joins = chain.manifest().joins(&files, options.extent_len);
                 upload.joins.extend(joins.into_iter().map(|join| (join, None)));
                 if is_due {
                     let evicted: Vec<_> = self.tracker.lock().evicted.keys().copied().collect();
-                    self.unpin.begin(journal.manifest(), &evicted);
+                    self.unpin.begin(chain.manifest(), &evicted);
                 }
                 self.job = Some(if is_due { Job::CleanUp } else { Job::Evict(files) });
             }
         }
-        let is_fetched = self.unpin.step(upload, journal, now);
+        let is_fetched = self.unpin.step(upload, chain, now);
         match self.job.take_if(|_| is_fetched && !upload.is_joining()) {
-            Some(Job::Evict(files)) => {
-                files.into_iter().for_each(|file| self.evict(file, journal.manifest()))
-            }
+            Some(Job::Evict(files)) => files.into_iter().for_each(|file| self.evict(file, chain.manifest())),
             Some(Job::CleanUp) => {
-                journal.clean_up(now);
-                let extents: usize = journal.manifest().segments.values().map(Vec::len).sum();
+                chain.clean_up(now);
+                let extents: usize = chain.manifest().segments.values().map(Vec::len).sum();
                 self.extra_entries = (extents / EXTENTS_PER_ENTRY) as u64;
                 self.next_clean_up = now.plus(CLEAN_UP_INTERVAL);
             }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::bucket::{BucketError, Change, Extent, FileName, Join, Journal, Manifest, Object, Stage};
+use netchan_proto::bucket::{BucketError, Chain, Change, Extent, FileName, Join, Manifest, Object, Stage};
 use netchan_proto::{Instant, LogId};
 
 use super::files::{self, failed};
@@ -120,24 +120,19 @@ impl Upload {
     }
 
     /// Starts the requests that are due. With `hurries`, small changes do not wait for the interval.
-    pub(super) fn step(
-        &mut self,
-        journal: &mut Journal,
-        hurries: bool,
-        now: Instant,
-    ) -> Result<(), BucketError> {
+    pub(super) fn step(&mut self, chain: &mut Chain, hurries: bool, now: Instant) -> Result<(), BucketError> {
         if hurries {
             self.paid_until = self.paid_until.min(now);
         }
         self.trouble = None;
         while self.storing.len() < PARALLEL && self.trouble.is_none() {
             if let Some((&file, &len)) = self.tasks.first_key_value() {
-                self.read(file, len, journal, now);
+                self.read(file, len, chain, now);
             } else if self.draft.ticket.is_some() && !self.needs_next_cut {
-                self.finish_draft(journal, now);
+                self.finish_draft(chain, now);
             } else if !self.needs_next_cut && !self.joins.is_empty() && !self.has_drafted_joins() {
-                self.draft_joins(journal, now);
-            } else if let Some(cut) = self.take_cut(journal, now) {
+                self.draft_joins(chain, now);
+            } else if let Some(cut) = self.take_cut(chain, now) {
                 self.add_cut(cut)?;
             } else {
                 break;
@@ -153,23 +148,23 @@ impl Upload {
             (Some(_), _) => {}
             (None, _) => self.unreadable_since = None,
         }
-        if journal.stage() == Stage::Idle {
+        if chain.stage() == Stage::Idle {
             let stored = self.storing.first().copied().unwrap_or(u64::MAX);
             let ready = self.drafts.iter().take_while(|draft| draft.objects_end <= stored).count();
-            if ready > 0 || self.heartbeat(journal).is_some_and(|due| due <= now) {
-                self.append(ready, Bytes::new(), journal, now);
+            if ready > 0 || self.heartbeat(chain).is_some_and(|due| due <= now) {
+                self.append(ready, Bytes::new(), chain, now);
             }
         }
         Ok(())
     }
 
     /// The time when an entry is due without another event.
-    pub(super) fn deadline(&self, journal: &Journal) -> Option<Instant> {
-        [self.heartbeat(journal), self.changed_since.map(|_| self.next_turn())].into_iter().flatten().min()
+    pub(super) fn deadline(&self, chain: &Chain) -> Option<Instant> {
+        [self.heartbeat(chain), self.changed_since.map(|_| self.next_turn())].into_iter().flatten().min()
     }
 
-    fn heartbeat(&self, journal: &Journal) -> Option<Instant> {
-        self.options.is_safe().then(|| journal.since().plus(self.options.takeover / HEARTBEATS))
+    fn heartbeat(&self, chain: &Chain) -> Option<Instant> {
+        self.options.is_safe().then(|| chain.since().plus(self.options.takeover / HEARTBEATS))
     }
 
     /// The time when the interval allows the next cut.
@@ -183,14 +178,13 @@ impl Upload {
         self.options.extent_len as usize * EXTENTS_PER_OBJECT
     }
 
-    fn take_cut(&mut self, journal: &Journal, now: Instant) -> Option<Cut> {
+    fn take_cut(&mut self, chain: &Chain, now: Instant) -> Option<Cut> {
         let mut tracked = self.tracker.lock();
         if !tracked.is_recovered || tracked.next_cut.updates.is_empty() {
             return None;
         }
         self.changed_since.get_or_insert(now);
-        let is_free =
-            journal.stage() == Stage::Idle && self.drafts.iter().all(|draft| draft.ticket.is_none());
+        let is_free = chain.stage() == Stage::Idle && self.drafts.iter().all(|draft| draft.ticket.is_none());
         // Senders wait in safe mode, and have only so much on its way.
         let is_worth_an_object = match self.options.is_safe() {
             true => tracked.next_cut.bytes >= self.options.extent_len.into(),
@@ -238,7 +232,7 @@ impl Upload {
     }
 
     /// Adds the next extent of a segment that has `len` bytes to the draft.
-    fn read(&mut self, file: FileName, len: u64, journal: &mut Journal, now: Instant) {
+    fn read(&mut self, file: FileName, len: u64, chain: &mut Chain, now: Instant) {
         let pos = self.lens.get(&file).copied().unwrap_or(0);
         let end = len.min(pos + u64::from(self.options.extent_len));
         let open =
@@ -253,7 +247,7 @@ impl Upload {
                     self.held.remove(&file);
                 }
                 if self.buffer.len() >= self.object_len() {
-                    self.store(journal, now);
+                    self.store(chain, now);
                 }
             }
             Err(_) if !self.tracker.lock().local.contains_key(&file) => {
@@ -283,7 +277,7 @@ impl Upload {
     }
 
     /// Makes a draft of the joins that fit one object.
-    fn draft_joins(&mut self, journal: &mut Journal, now: Instant) {
+    fn draft_joins(&mut self, chain: &mut Chain, now: Instant) {
         while self.buffer.len() < self.object_len()
             && let Some((Join { file, extents }, fetched)) = self.joins.pop_front()
         {
@@ -302,7 +296,7 @@ impl Upload {
             }
         }
         if !self.buffer.is_empty() {
-            self.finish_draft(journal, now);
+            self.finish_draft(chain, now);
         }
     }
 
@@ -323,36 +317,35 @@ impl Upload {
         std::mem::take(&mut self.buffer).into()
     }
 
-    fn store(&mut self, journal: &mut Journal, now: Instant) {
-        let (term, number) = (journal.manifest().term(), self.next_object);
-        journal.store(number, self.take_buffer(Object::Data { term, number }), now);
+    fn store(&mut self, chain: &mut Chain, now: Instant) {
+        let (term, number) = (chain.manifest().term(), self.next_object);
+        chain.store(number, self.take_buffer(Object::Data { term, number }), now);
         self.storing.insert(number);
         self.next_object += 1;
     }
 
-    fn finish_draft(&mut self, journal: &mut Journal, now: Instant) {
-        let is_next =
-            journal.stage() == Stage::Idle && self.storing.is_empty() && self.draft.ticket.is_some();
+    fn finish_draft(&mut self, chain: &mut Chain, now: Instant) {
+        let is_next = chain.stage() == Stage::Idle && self.storing.is_empty() && self.draft.ticket.is_some();
         let is_small = self.buffer.len() <= self.options.extent_len as usize / INLINE_PART;
         let inline =
-            (is_next && is_small).then(|| self.take_buffer(Object::Entry(journal.manifest().number + 1)));
+            (is_next && is_small).then(|| self.take_buffer(Object::Entry(chain.manifest().number + 1)));
         if !self.buffer.is_empty() {
-            self.store(journal, now);
+            self.store(chain, now);
         }
         self.drafts.push_back(Draft { objects_end: self.next_object, ..std::mem::take(&mut self.draft) });
         self.first_buffered = 0;
         if let Some(data) = inline {
-            self.append(self.drafts.len(), data, journal, now);
+            self.append(self.drafts.len(), data, chain, now);
         }
     }
 
     /// Appends an entry with the first `count` drafts.
-    fn append(&mut self, count: usize, data: Bytes, journal: &mut Journal, now: Instant) {
+    fn append(&mut self, count: usize, data: Bytes, chain: &mut Chain, now: Instant) {
         let changes =
             self.drafts.range_mut(..count).flat_map(|draft| std::mem::take(&mut draft.changes)).collect();
         // Until the first cut, the bucket may lack records that were acknowledged without it.
-        let is_whole = count > 0 || journal.manifest().takeover.is_some();
-        journal.append(
+        let is_whole = count > 0 || chain.manifest().takeover.is_some();
+        chain.append(
             changes,
             data,
             (self.options.is_safe() && is_whole).then_some(self.options.takeover),

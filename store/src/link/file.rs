@@ -17,14 +17,14 @@ pub(crate) enum Standing {
     Copy,
     /// They were those of the bucket after this entry, and a store may have added to them.
     Restored(u64),
-    /// The entries under this claim were made from them. 0 before the first claim of a new journal.
+    /// The entries under this claim were made from them. 0 before the first claim of a new chain.
     Owner(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     pub(crate) url: String,
-    pub(crate) journal: [u8; 16],
+    pub(crate) chain: [u8; 16],
     pub(crate) standing: Standing,
     /// Another node may have taken over.
     pub(crate) is_safe: bool,
@@ -37,10 +37,10 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(url: &str, journal: [u8; 16], standing: Standing) -> Link {
+    pub(crate) fn new(url: &str, chain: [u8; 16], standing: Standing) -> Link {
         Link {
             url: url.to_owned(),
-            journal,
+            chain,
             standing,
             is_safe: false,
             evicts: false,
@@ -54,7 +54,7 @@ impl Link {
         self.standing == Standing::Copy || self.is_safe || self.evicts || self.is_mending
     }
 
-    /// An entry that the journal must have; 0 if none is known.
+    /// An entry that the chain must have; 0 if none is known.
     pub(crate) fn entry(&self) -> u64 {
         match self.standing {
             Standing::Copy => 0,
@@ -102,11 +102,11 @@ impl Link {
             Standing::Owner(entry) => (3, entry),
         };
         let flags = [standing, self.is_safe.into(), self.evicts.into(), self.is_mending.into()];
-        meta::seal([MAGIC, &self.journal[..], &u64::to_le_bytes(entry), &flags, self.url.as_bytes()].concat())
+        meta::seal([MAGIC, &self.chain[..], &u64::to_le_bytes(entry), &flags, self.url.as_bytes()].concat())
     }
 
     fn decode(bytes: &[u8]) -> Option<Link> {
-        let (&journal, rest) = meta::without_crc(bytes)?.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (&chain, rest) = meta::without_crc(bytes)?.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (&entry, rest) = rest.split_first_chunk()?;
         let (&[standing, is_safe, evicts, is_mending], url) = rest.split_first_chunk()?;
         let standing = match standing {
@@ -118,7 +118,7 @@ impl Link {
         let url = str::from_utf8(url).ok()?.to_owned();
         Some(Link {
             url,
-            journal,
+            chain,
             standing,
             is_safe: is_safe != 0,
             evicts: evicts != 0,

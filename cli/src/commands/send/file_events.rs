@@ -116,7 +116,7 @@ impl Wording {
             EventKind::NoText(advice) => status.warn(format_args!("the lines of {file} are sent as they are, but it {advice}")),
             EventKind::Format(warning) => status.warn(formats::warning(file, warning.clone())),
             EventKind::OtherSplit => status.warn(format_args!("the last run has split {file} with another --multiline, --delimiter or --csv. Only its new lines are split as this command says")),
-            EventKind::NotSaved(error) if self.follows => status.tell_often("journal", format_args!("the journal of {file} cannot be saved ({error}): the next run knows only its last two files")),
+            EventKind::NotSaved(error) if self.follows => status.tell_often("ledger", format_args!("the ledger of {file} cannot be saved ({error}): the next run knows only its last two files")),
             _ => {}
         }
     }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::sender::{Channel, ChannelSender};
 use crate::terminal::status::Status;
 
-/// Files of a plain `send` that are looked up in the journals, and that get one.
+/// Files of a plain `send` that are looked up in the ledgers, and that get one.
 pub(super) const MAX_FILES: usize = 256;
 
 /// The least time that the node has to say that the channel is another one. It may just be starting.

@@ -1,6 +1,6 @@
 //! The loop that takes the steps of a follower, for [`run`](super::run()) and for `netchan send`.
 //!
-//! Each log has a sender with a producer of its own, while it is open. A note is queued in order with the records, and the journal moves
+//! Each log has a sender with a producer of its own, while it is open. A note is queued in order with the records, and the ledger moves
 //! only when these are durable. So neither claims a line that the channel lacks.
 
 use std::collections::BTreeMap;
@@ -127,7 +127,7 @@ impl Logs {
         }
     }
 
-    /// Lets the journals learn the last acknowledgements, once all records are durable. Returns true if the channel had records of these
+    /// Lets the ledgers learn the last acknowledgements, once all records are durable. Returns true if the channel had records of these
     /// logs from earlier runs.
     pub async fn settle(&mut self) -> bool {
         // Without them the next run only reads more again.

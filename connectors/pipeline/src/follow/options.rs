@@ -22,7 +22,7 @@ impl Options {
     /// `netchan send --follow`, so either continues where the other has ended.
     pub fn new(target: Target, inputs: impl IntoIterator<Item = impl Into<PathBuf>>) -> Options {
         let mut files = netchan_tail::Options::new(target.name.clone(), inputs);
-        // Saved journals are found by this text, with its space.
+        // Saved ledgers are found by this text, with its space.
         files.address = format!("{target} ");
         if target.remote.is_none() {
             files.identity = Identity::Local;

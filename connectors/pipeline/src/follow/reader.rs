@@ -16,7 +16,7 @@ use crate::error::{Context, Result};
 /// Messages that the thread may be ahead of the sender: enough that neither waits for the other, though each may hold a chunk in memory.
 const READ_AHEAD: usize = 8;
 
-/// The time that the thread gets to save its journals. It may be unpacking a large file.
+/// The time that the thread gets to save its ledgers. It may be unpacking a large file.
 const STOP_TIME: Duration = Duration::from_secs(2);
 
 /// A message from the thread.
@@ -74,7 +74,7 @@ impl Reader {
         self.request(Request::Status(Box::new(report)));
     }
 
-    /// Saves the journals, ends the thread, and returns the state of each log. `None` if it has not answered in time.
+    /// Saves the ledgers, ends the thread, and returns the state of each log. `None` if it has not answered in time.
     pub async fn stop(&self) -> Option<Vec<LogStatus>> {
         timeout(STOP_TIME, self.stop_patiently()).await.ok()?
     }
@@ -97,7 +97,7 @@ struct Reading<F> {
     on_event: F,
     /// Messages for which the sender has no room yet.
     queue: VecDeque<Message>,
-    /// Nothing more is read. Acknowledgements still move the journals.
+    /// Nothing more is read. Acknowledgements still move the ledgers.
     is_over: bool,
 }
 

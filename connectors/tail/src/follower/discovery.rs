@@ -11,8 +11,8 @@ use crate::disk::{MILLISECOND, MINUTE, SECOND, Stat, Time, between};
 use crate::event::{Error, ErrorKind, EventKind, Reason};
 use crate::fs::inputs::{Input, Pattern};
 use crate::fs::listing::Listing;
-use crate::journal::store;
-use crate::journal::{Key, Kind, Location, legacy};
+use crate::ledger::store;
+use crate::ledger::{Key, Kind, Location, legacy};
 use crate::log::{Duty, Log, Terms};
 use crate::names::{self, directory};
 use crate::options::Identity;
@@ -54,7 +54,7 @@ impl Discovery {
 
 impl Follower {
     pub(super) fn start(&mut self) -> Result<(), Error> {
-        self.logs.iter().for_each(|(key, log)| self.index.add_saved(&*self.cx.disk, *key, &log.journal));
+        self.logs.iter().for_each(|(key, log)| self.index.add_saved(&*self.cx.disk, *key, &log.ledger));
         let (mut dirs, mut patterns) = (BTreeSet::new(), Vec::new());
         for input in &self.cx.inputs.all {
             match input {
@@ -96,7 +96,7 @@ impl Follower {
         self.tidy();
         if self.cx.options.follows {
             self.hold(true);
-            // If this fails, so does saving the journals, which is reported.
+            // If this fails, so does saving the ledgers, which is reported.
             let _ = self
                 .cx
                 .store
@@ -106,7 +106,7 @@ impl Follower {
             let unreached = self
                 .logs
                 .values_mut()
-                .filter(|log| log.terms.duty == Duty::Send && log.journal.channel.is_none());
+                .filter(|log| log.terms.duty == Duty::Send && log.ledger.channel.is_none());
             unreached.take(MAX_OPEN).for_each(|log| log.save(&mut self.cx));
         }
         Ok(())
@@ -114,50 +114,49 @@ impl Follower {
 
     /// Sorts the logs of directories, which are in the order of their names, as a running follower would have met them.
     fn sort(&self, keys: &mut [Key], is_later_run: bool) {
-        let journal = |key: &Key| &self.logs[key].journal;
-        keys.sort_by_key(|key| !self.cx.inputs.is_named(&journal(key).path));
-        let named = keys.partition_point(|key| self.cx.inputs.is_named(&journal(key).path));
+        let ledger = |key: &Key| &self.logs[key].ledger;
+        keys.sort_by_key(|key| !self.cx.inputs.is_named(&ledger(key).path));
+        let named = keys.partition_point(|key| self.cx.inputs.is_named(&ledger(key).path));
         // Numbered or dated names are believed.
         let letters =
-            |key: &Key| journal(key).path.to_string_lossy().replace(|c: char| c.is_ascii_digit(), "");
+            |key: &Key| ledger(key).path.to_string_lossy().replace(|c: char| c.is_ascii_digit(), "");
         let misleads = |pair: &[Key]| {
-            journal(&pair[0]).written().saturating_sub(journal(&pair[1]).written()) > SAME_TIME
+            ledger(&pair[0]).written().saturating_sub(ledger(&pair[1]).written()) > SAME_TIME
                 && letters(&pair[0]) != letters(&pair[1])
         };
         if is_later_run || keys[named..].windows(2).any(misleads) {
             // The time of a file that has only grown is that of its last line, not of its next one.
-            let is_begun = |key: &Key| {
-                journal(key).current().is_some_and(|at| journal(key).generations[at].is_in_place())
-            };
-            keys[named..].sort_by_cached_key(|key| (!is_begun(key), journal(key).written()));
+            let is_begun =
+                |key: &Key| ledger(key).current().is_some_and(|at| ledger(key).generations[at].is_in_place());
+            keys[named..].sort_by_cached_key(|key| (!is_begun(key), ledger(key).written()));
         }
-        keys.sort_by_key(|key| journal(key).generations.is_empty());
+        keys.sort_by_key(|key| ledger(key).generations.is_empty());
     }
 
     /// Takes up the logs of earlier runs that the inputs no longer give: they may have unsent lines, or the channel may have lost some.
     fn revive(&mut self, dirs: &BTreeSet<PathBuf>) -> Result<Vec<Key>, Error> {
         let (disk, options) = (&*self.cx.disk, &self.cx.options);
         let is_ours = |log: &&Log| {
-            let (journal, dir) = (&log.journal, directory(&log.journal.path));
+            let (ledger, dir) = (&log.ledger, directory(&log.ledger.path));
             let is_given = match options.follows {
-                true if options.command.is_some() && journal.command == options.command => {
-                    !self.cx.inputs.has(&journal.path) || !disk.exists(&journal.path)
+                true if options.command.is_some() && ledger.command == options.command => {
+                    !self.cx.inputs.has(&ledger.path) || !disk.exists(&ledger.path)
                 }
-                true => self.cx.inputs.has(&journal.path) && !disk.exists(&journal.path),
-                false => dirs.contains(dir) && !options.seals && store::is_gone(disk, journal),
+                true => self.cx.inputs.has(&ledger.path) && !disk.exists(&ledger.path),
+                false => dirs.contains(dir) && !options.seals && store::is_gone(disk, ledger),
             };
             is_given
-                && journal.kind == Kind::Log
-                && self.key_of(&journal.path) == log.key
+                && ledger.kind == Kind::Log
+                && self.key_of(&ledger.path) == log.key
                 && disk.resolve_dir(dir).is_ok_and(|now| now == dir)
         };
         let unused = self
             .logs
             .values()
             .map(|log| &**log)
-            .filter(|log| log.terms.duty == Duty::None && !self.cx.heads.contains_key(&log.journal.path));
+            .filter(|log| log.terms.duty == Duty::None && !self.cx.heads.contains_key(&log.ledger.path));
         let mut found: Vec<_> =
-            unused.filter(is_ours).map(|log| (log.journal.written(), log.journal.path.clone())).collect();
+            unused.filter(is_ours).map(|log| (log.ledger.written(), log.ledger.path.clone())).collect();
         found.retain(|(_, path)| {
             !names::logs_of(path).iter().any(|(log, it)| it.is_sure() && self.cx.heads.contains_key(log))
         });
@@ -173,7 +172,7 @@ impl Follower {
                 if !cx.options.follows
                     && (!log.sends()
                         || log
-                            .journal
+                            .ledger
                             .generations
                             .iter()
                             .any(|it| it.has_file && it.location != Location::Held))
@@ -283,7 +282,7 @@ impl Follower {
                 between(now, stat.modified) >= MINUTE && between(now, stat.changed) >= RENAME_TIME;
             let is_old_archive = plain.is_some()
                 && since.is_none_or(|since| stat.modified <= since)
-                && !self.has_journal(&path);
+                && !self.has_ledger(&path);
             let target = self.cx.disk.resolve(&path).unwrap_or_else(|_| path.clone());
             let is_second_name = follows
                 && target != path
@@ -306,7 +305,7 @@ impl Follower {
         found
     }
 
-    /// Returns the files that a link such as `app.log -> app-20261219.log` has pointed to, from the last one that has a journal.
+    /// Returns the files that a link such as `app.log -> app-20261219.log` has pointed to, from the last one that has a ledger.
     fn targets(&mut self, link: &Path, target: PathBuf) -> Vec<Candidate> {
         // A file can be read without the right to list its directory.
         let listing = self.cx.listings.get(&*self.cx.disk, directory(&target)).unwrap_or_default();
@@ -324,7 +323,7 @@ impl Follower {
         let is_begun = |file: &Path| {
             let mut names = [file.to_owned()].into_iter().chain(names::unpacked(file));
             names.any(|name| {
-                self.logs.get(&self.key_of(&name)).is_some_and(|log| log.journal.current().is_some())
+                self.logs.get(&self.key_of(&name)).is_some_and(|log| log.ledger.current().is_some())
             })
         };
         let count = match earlier.iter().rev().position(|(_, file)| is_begun(file)) {

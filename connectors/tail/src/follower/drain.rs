@@ -41,7 +41,7 @@ impl Follower {
         self.scan_all(false)
     }
 
-    /// Scans all files once more, and saves the journals. Without this, the next run reads a little more again.
+    /// Scans all files once more, and saves the ledgers. Without this, the next run reads a little more again.
     pub fn stop(&mut self) {
         if self.cx.options.follows {
             // The next run meets the error too.

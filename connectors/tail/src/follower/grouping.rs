@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::Follower;
 use crate::event::{Error, ErrorKind, EventKind, Reason};
 use crate::fs::content::is_copy;
-use crate::journal::{Journal, Key, Kind, State, legacy};
+use crate::ledger::{Key, Kind, Ledger, State, legacy};
 use crate::log::{Duty, Log, Terms};
 use crate::names::{self, Counter, Rotation, Style, directory};
 use crate::options::Identity;
@@ -41,13 +41,13 @@ impl Follower {
         self.cx.options.key(self.known_as(path).as_deref().unwrap_or(path))
     }
 
-    pub(super) fn has_journal(&self, path: &Path) -> bool {
+    pub(super) fn has_ledger(&self, path: &Path) -> bool {
         let key = self.key_of(path);
         self.cx.unloaded.contains_key(&key)
             || self
                 .logs
                 .get(&key)
-                .is_some_and(|log| log.journal.kind == Kind::Log && !log.journal.generations.is_empty())
+                .is_some_and(|log| log.ledger.kind == Kind::Log && !log.ledger.generations.is_empty())
     }
 
     /// Returns the new logs among the candidates, in their order, after a first look at each.
@@ -83,7 +83,7 @@ impl Follower {
         for (at, log) in siblings {
             let path = &candidates[at].path;
             let claims = |log: &Log| {
-                log.journal.generations.iter().any(|it| it.has_file && it.path == *path)
+                log.ledger.generations.iter().any(|it| it.has_file && it.path == *path)
                     || log.sight.copies.iter().any(|(copy, _)| copy == path)
             };
             match self.cx.heads.get(&log).map(|key| &*self.logs[key]) {
@@ -105,14 +105,14 @@ impl Follower {
     fn in_order(&self, mut found: Vec<(usize, Key)>) -> Vec<Key> {
         let places: BTreeMap<Key, usize> = found.iter().map(|(at, key)| (*key, *at)).collect();
         found.sort_by_cached_key(|(at, key)| {
-            let journal = &self.logs[key].journal;
+            let ledger = &self.logs[key].ledger;
             let is_moved = |it: &Rotation| {
-                !self.cx.options.follows && (it.number().is_none() || !self.cx.inputs.is_named(&journal.path))
+                !self.cx.options.follows && (it.number().is_none() || !self.cx.inputs.is_named(&ledger.path))
             };
-            let mut logs = names::logs_of(&journal.path).into_iter().filter(|(_, it)| is_moved(it));
+            let mut logs = names::logs_of(&ledger.path).into_iter().filter(|(_, it)| is_moved(it));
             match logs.find_map(|(log, it)| Some((*places.get(self.cx.heads.get(&log)?)?, it.counter))) {
                 Some((log, date @ Counter::Date(_))) => (log, false, date, 0),
-                Some((log, _)) => (log, false, Counter::Unordered, journal.written()),
+                Some((log, _)) => (log, false, Counter::Unordered, ledger.written()),
                 None => (*at, true, Counter::Unordered, 0),
             }
         });
@@ -137,13 +137,13 @@ impl Follower {
         let is_sent = |file: &PathBuf| {
             options.unpacks()
                 && (given.contains(&**file) || self.cx.heads.contains_key(file))
-                && !self.has_journal(path)
+                && !self.has_ledger(path)
         };
         let is_twin = |plain: &PathBuf| {
             disk.exists(plain) && (!names::name(path).ends_with(b".gz") || is_copy(disk, path, plain))
         };
         let is_known =
-            |original: &PathBuf| !options.follows && !options.from_start && self.has_journal(original);
+            |original: &PathBuf| !options.follows && !options.from_start && self.has_ledger(original);
         names::unpacked(path)
             .filter(is_sent)
             .filter(is_twin)
@@ -160,10 +160,8 @@ impl Follower {
         let is_rotation = |log: &Path| {
             names::logs_of(log).iter().any(|(other, it)| it.style == Style::Suffix && is_sent(other))
         };
-        let Some((log, name)) = logs
-            .iter()
-            .find(|(log, _)| (is_sent(log) || self.has_journal(log)) && !is_rotation(log))
-            .cloned()
+        let Some((log, name)) =
+            logs.iter().find(|(log, _)| (is_sent(log) || self.has_ledger(log)) && !is_rotation(log)).cloned()
         else {
             // Between a rotation and the next line there may be no log. A few of its files may also be given from an archive.
             let will_be_renamed = |(log, it): &(PathBuf, Rotation)| {
@@ -172,7 +170,7 @@ impl Follower {
             let (log, name) = logs
                 .into_iter()
                 .find(will_be_renamed)
-                .filter(|_| !(self.has_journal(file) || follows && is_named))?;
+                .filter(|_| !(self.has_ledger(file) || follows && is_named))?;
             let listing = self.cx.listings.get(disk, directory(file)).ok()?;
             let mut others = listing.entries.iter().map(|entry| file.with_file_name(&entry.name));
             return others
@@ -183,7 +181,7 @@ impl Follower {
             && name.number().is_some()
             && names::unpacked(file).is_none()
             && (follows || !name.is_sure());
-        if name.style != Style::Suffix && (is_numbered_log || self.has_journal(file))
+        if name.style != Style::Suffix && (is_numbered_log || self.has_ledger(file))
             || name.style == Style::Packed && !self.cx.options.unpacks()
         {
             return None;
@@ -206,7 +204,7 @@ impl Follower {
         }
         if let Ok(stat) = disk.stat(path) {
             let is_same = |log: &Log| {
-                log.sends() && disk.stat(&log.journal.path).is_ok_and(|other| other.is_same_file(&stat))
+                log.sends() && disk.stat(&log.ledger.path).is_ok_and(|other| other.is_same_file(&stat))
             };
             if self
                 .index
@@ -220,7 +218,7 @@ impl Follower {
         } else if self.cx.inputs.is_named(path) {
             self.cx.report(path, EventKind::Awaited);
         }
-        if let Some(other) = self.logs.get(&key).filter(|log| log.sends()).map(|log| log.journal.path.clone())
+        if let Some(other) = self.logs.get(&key).filter(|log| log.sends()).map(|log| log.ledger.path.clone())
         {
             match self.cx.disk.exists(&other) {
                 _ if self.discovery.searched_at.is_none()
@@ -238,46 +236,46 @@ impl Follower {
         terms.known_as = self.known_as(path);
         let (store, options) = (self.cx.store.as_ref(), &self.cx.options);
         let log = self.logs.entry(key).or_insert_with(|| {
-            let mut journal = Journal::default();
+            let mut ledger = Ledger::default();
             store
                 .and_then(|store| legacy::place(store.legacy(), key))
                 .filter(|note| note.sequence == 0)
-                .inspect(|note| journal.import(note));
-            Box::new(Log::new(key, journal, None))
+                .inspect(|note| ledger.import(note));
+            Box::new(Log::new(key, ledger, None))
         });
-        let is_followed = self.cx.is_followed_by_other(&log.journal);
+        let is_followed = self.cx.is_followed_by_other(&log.ledger);
         if is_followed && !options.follows {
             terms.duty = Duty::Observe;
         }
         let command = if options.follows && !is_followed {
             options.command.clone()
         } else {
-            log.journal.command.clone()
+            log.ledger.command.clone()
         };
-        if directory(&log.journal.path) != directory(path) {
+        if directory(&log.ledger.path) != directory(path) {
             // With a source, this is the same log as the one in the other directory, whose files no longer count.
-            for it in &mut log.journal.generations {
+            for it in &mut log.ledger.generations {
                 it.path = path.with_file_name(it.path.file_name().unwrap_or_default());
             }
         }
-        if (&*log.journal.path, &log.journal.command) != (path, &command) {
-            (log.journal.path, log.journal.command) = (path.to_owned(), command);
+        if (&*log.ledger.path, &log.ledger.command) != (path, &command) {
+            (log.ledger.path, log.ledger.command) = (path.to_owned(), command);
             log.set_changed();
         }
         // Its rotated files from before its first run stay left out, also in a new channel.
-        terms.sends_rotated &= log.journal.generations.is_empty();
-        log.journal.has_source = matches!(options.identity, Identity::Source(_));
+        terms.sends_rotated &= log.ledger.generations.is_empty();
+        log.ledger.has_source = matches!(options.identity, Identity::Source(_));
         log.take_up(terms);
         self.cx.heads.insert(path.to_owned(), key);
         self.unannounced.insert(key);
         Ok(Some(key))
     }
 
-    /// Reports how a log begins, once the channel and the other journals have had their say.
+    /// Reports how a log begins, once the channel and the other ledgers have had their say.
     pub(super) fn announce(&mut self, key: Key) {
         let original = self.equal_log(key);
         let Some(log) = self.logs.get_mut(&key).filter(|log| log.sends()) else { return };
-        let (path, generations) = (&log.journal.path, &log.journal.generations);
+        let (path, generations) = (&log.ledger.path, &log.ledger.generations);
         let is_new = log.is_first_run && !generations.iter().any(|it| it.sent.is_adopted);
         if log.terms.duty == Duty::SendIfBegun {
             if !is_new {
@@ -290,7 +288,7 @@ impl Follower {
         let is_copy = generations.last().is_some_and(|last| last.state == State::Copy);
         if let Some(original) = names::copy_of(path).filter(|_| is_copy) {
             self.cx.report(path, EventKind::LeftOut(Reason::Copy(original)));
-        } else if log.journal.kind == Kind::Added && generations.iter().any(|it| it.unsent() > 0) {
+        } else if log.ledger.kind == Kind::Added && generations.iter().any(|it| it.unsent() > 0) {
             self.cx.report(path, EventKind::Added);
         } else if is_new
             && log.terms.part_of.is_none()

@@ -25,8 +25,8 @@ use self::twins::Index;
 use crate::disk::{Disk, RealDisk, Time};
 use crate::event::{Error, Event};
 use crate::fs::inputs::Inputs;
-use crate::journal::store::Store;
-use crate::journal::{Generation, Key, Kind, Location};
+use crate::ledger::store::Store;
+use crate::ledger::{Generation, Key, Kind, Location};
 use crate::log::{Context, Duty, Log};
 use crate::options::Options;
 use crate::step::{Checkpoint, Step};
@@ -45,7 +45,7 @@ pub struct LogStatus {
     pub at_risk: u64,
     /// This run has reported a loss.
     pub has_lost: bool,
-    /// The channel that its journal was used with last.
+    /// The channel that its ledger was used with last.
     pub channel: Option<LogId>,
     /// The lock of the command that has followed it last.
     #[doc(hidden)]
@@ -57,7 +57,7 @@ pub struct LogStatus {
 /// All methods block on the file system, and none waits for time or for the channel. The [crate's page](crate) describes the loop that drives it.
 pub struct Follower {
     cx: Context,
-    /// Each journal of channels with this name, also those of other commands, unless it is unloaded.
+    /// Each ledger of channels with this name, also those of other commands, unless it is unloaded.
     logs: BTreeMap<Key, Box<Log>>,
     index: Index,
     discovery: Discovery,
@@ -71,7 +71,7 @@ pub struct Follower {
     unchecked: VecDeque<Key>,
     /// The logs of `queue` and `running`.
     awake: BTreeSet<Key>,
-    /// Logs whose files may be known from other journals, and those that have not been compared at all.
+    /// Logs whose files may be known from other ledgers, and those that have not been compared at all.
     uncompared: BTreeSet<Key>,
     unannounced: BTreeSet<Key>,
     /// Links of which the channel has an earlier target.
@@ -111,7 +111,7 @@ impl Follower {
         let logs = store
             .iter()
             .flat_map(Store::load)
-            .map(|read| read.map(|(key, journal, saved)| (key, Box::new(Log::new(key, journal, saved)))))
+            .map(|read| read.map(|(key, ledger, saved)| (key, Box::new(Log::new(key, ledger, saved)))))
             .collect::<Result<_, _>>()?;
         let (listings, heads, unloaded, senders, steps, events) = Default::default();
         let (index, discovery, queue, running, unchecked, awake, uncompared, unannounced, begun_links) =
@@ -199,16 +199,16 @@ impl Follower {
     /// Returns the state of each log, as of the last scan. Of the logs that are gone, all but the newest 256 may be missing.
     pub fn status(&self) -> impl Iterator<Item = LogStatus> {
         let logs = self.cx.heads.values().filter_map(|key| self.logs.get(key));
-        logs.filter(|log| log.terms.duty != Duty::None && log.journal.kind == Kind::Log).map(|log| {
-            let files = || log.journal.generations.iter().filter(|it| it.has_file && log.sends());
+        logs.filter(|log| log.terms.duty != Duty::None && log.ledger.kind == Kind::Log).map(|log| {
+            let files = || log.ledger.generations.iter().filter(|it| it.has_file && log.sends());
             LogStatus {
-                path: log.journal.path.clone(),
+                path: log.ledger.path.clone(),
                 is_there: files().next().is_some(),
                 unsent: files().map(Generation::unsent).sum(),
                 at_risk: files().filter(|it| it.location == Location::Held).map(Generation::unsent).sum(),
                 has_lost: log.has_lost,
-                channel: log.journal.channel.map(|id| LogId(id.to_be_bytes())),
-                command: log.journal.command.clone(),
+                channel: log.ledger.channel.map(|id| LogId(id.to_be_bytes())),
+                command: log.ledger.command.clone(),
             }
         })
     }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use super::{Follower, Turn};
 use crate::disk::{MILLISECOND, MINUTE, SECOND, Time, between};
 use crate::event::{Error, ErrorKind, EventKind};
-use crate::journal::Key;
+use crate::ledger::Key;
 use crate::log::{Context, Duty, Log, MAX_HELD_BYTES, Progress};
 
 const SCAN_INTERVAL: Time = 90 * MILLISECOND;
@@ -39,12 +39,12 @@ impl Follower {
         let Some(log) = self.logs.get_mut(&key) else { return Ok(None) };
         let outcome = work(log, &mut self.cx);
         if std::mem::take(&mut log.sight.has_changed) {
-            self.index.add(key, &log.journal);
+            self.index.add(key, &log.ledger);
             self.uncompared.insert(key);
             self.discovery.changed.insert(key);
         }
         outcome.map(Some).or_else(|kind| {
-            let error = Error::new(&self.logs[&key].journal.path, kind);
+            let error = Error::new(&self.logs[&key].ledger.path, kind);
             self.refuse(key, error).map(|()| None)
         })
     }
@@ -59,7 +59,7 @@ impl Follower {
         if is_wanted && (self.cx.options.follows || self.cx.options.seals || !log.is_settled()) {
             return Err(error);
         }
-        // Its journal stays as it was, so the user can undo the change.
+        // Its ledger stays as it was, so the user can undo the change.
         log.terms.duty = Duty::None;
         log.rest(&mut self.cx);
         if is_wanted {
@@ -117,7 +117,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Keeps files open, and saves journals. A queue that moves saves each one in its turn, unless it `saves_all`.
+    /// Keeps files open, and saves ledgers. A queue that moves saves each one in its turn, unless it `saves_all`.
     pub(super) fn hold(&mut self, saves_all: bool) {
         let (open, now) = (self.open_logs(), self.cx.disk.now());
         if self.cx.senders.values().all(|key| self.logs[key].is_answered() && self.logs[key].is_settled()) {
@@ -146,7 +146,7 @@ impl Follower {
         let (mut keys, mut files) = (Vec::new(), 0);
         for (key, log) in next.filter(|(_, log)| log.sends()) {
             keys.push(*key);
-            files += log.journal.generations.iter().filter(|it| it.has_file).count().max(1);
+            files += log.ledger.generations.iter().filter(|it| it.has_file).count().max(1);
             if files >= SWEPT_FILES {
                 break;
             }
@@ -169,8 +169,8 @@ impl Follower {
         }
         let now = self.cx.disk.now();
         let rank = |log: &Log| {
-            let is_lively = between(now, log.grown_at) < MINUTE || self.cx.inputs.is_named(&log.journal.path);
-            (is_lively, log.acknowledged_at.max(log.journal.written()), log.key)
+            let is_lively = between(now, log.grown_at) < MINUTE || self.cx.inputs.is_named(&log.ledger.path);
+            (is_lively, log.acknowledged_at.max(log.ledger.written()), log.key)
         };
         let logs =
             self.running.iter().filter(|key| !self.uncompared.contains(key)).map(|key| &*self.logs[key]);
@@ -190,7 +190,7 @@ impl Follower {
         self.awake.remove(&key);
         if let Some(log) = self.logs.get_mut(&key) {
             log.rest(&mut self.cx);
-            self.index.add(key, &log.journal);
+            self.index.add(key, &log.ledger);
         }
     }
 
@@ -223,17 +223,14 @@ impl Follower {
     /// Asks the channel about a log, unless that takes the producer from another sender. Returns true while the answer is to come.
     pub(super) fn ask(&mut self, key: Key) -> bool {
         let Some(log) = self.logs.get_mut(&key).filter(|log| !log.is_answered()) else { return false };
-        let (cx, journal) = (&mut self.cx, &log.journal);
+        let (cx, ledger) = (&mut self.cx, &log.ledger);
         // Earlier releases have given some logs one producer.
-        let is_taken = journal
-            .producer
-            .and_then(|producer| cx.senders.get(&producer))
-            .is_some_and(|other| *other != key);
-        let is_unknown =
-            journal.producer.is_none() && (log.terms.duty == Duty::None || journal.directory == 0);
+        let is_taken =
+            ledger.producer.and_then(|producer| cx.senders.get(&producer)).is_some_and(|other| *other != key);
+        let is_unknown = ledger.producer.is_none() && (log.terms.duty == Duty::None || ledger.directory == 0);
         if is_unknown
             || is_taken
-            || !log.sends() && cx.is_followed_by_other(journal)
+            || !log.sends() && cx.is_followed_by_other(ledger)
             || log.terms.duty != Duty::None && !log.has_looked()
         {
             return false;
@@ -268,12 +265,12 @@ impl Follower {
         let is_over = match progress {
             Progress::Waiting if !log.sight.is_stale && log.is_settled() => {
                 // A busy log always has an open record. The one that was the last at first is sent, and the next run goes on.
-                let (since, sequence) = *turn.waits.get_or_insert((now, log.journal.sequence));
+                let (since, sequence) = *turn.waits.get_or_insert((now, log.ledger.sequence));
                 let is_late = between(now, since) > MAX_WAIT;
                 if is_late {
-                    self.cx.report(&log.journal.path, EventKind::Unfinished { open_row: None });
+                    self.cx.report(&log.ledger.path, EventKind::Unfinished { open_row: None });
                 }
-                is_late || sequence != log.journal.sequence && log.grown_at > since
+                is_late || sequence != log.ledger.sequence && log.grown_at > since
             }
             progress => progress == Progress::Idle,
         };
@@ -314,13 +311,13 @@ impl Follower {
         Ok(progress)
     }
 
-    /// Adopts what other journals have sent of a log's files. The first time, this also says how the log begins.
+    /// Adopts what other ledgers have sent of a log's files. The first time, this also says how the log begins.
     fn compare(&mut self, key: Key) -> Result<Progress, Error> {
         if !self.adopt(key)? {
             return Ok(Progress::Blocked);
         }
         self.uncompared.remove(&key);
-        if !self.logs[&key].journal.generations.is_empty() && self.unannounced.remove(&key) {
+        if !self.logs[&key].ledger.generations.is_empty() && self.unannounced.remove(&key) {
             self.announce(key);
             if !self.cx.options.follows
                 && let Err(error) = self.add_backlog(key)

@@ -1,4 +1,4 @@
-//! Finds the lines of a log that another journal has sent: before a move, under another source or address, or without notes.
+//! Finds the lines of a log that another ledger has sent: before a move, under another source or address, or without notes.
 //!
 //! Equal content is not enough, since two programs may write the same lines. The file must also have the id or the exact time of the other
 //! generation, or a related name.
@@ -11,16 +11,16 @@ use super::Follower;
 use crate::disk::{Disk, SECOND, Time, is_since};
 use crate::event::{Error, EventKind, Reason};
 use crate::fs::content::Content;
-use crate::journal::{Generation, Journal, Key, Kind, Location, Position, State, Twin};
+use crate::ledger::{Generation, Key, Kind, Ledger, Location, Position, State, Twin};
 use crate::log::{Context, Duty, Log};
 use crate::mark::{Mark, hash_of_split};
 use crate::names::{self, directory, name};
 use crate::options::Identity;
 
-/// Journals that are compared for equal content alone. A directory may have thousands of equal files.
+/// Ledgers that are compared for equal content alone. A directory may have thousands of equal files.
 const MAX_EQUAL: usize = 16;
 
-/// A property by which a journal can be found.
+/// A property by which a ledger can be found.
 #[derive(Hash)]
 enum Clue<'a> {
     File(u64),
@@ -57,14 +57,14 @@ impl Index {
             .map(|(_, key)| Key::from_be_bytes(*key))
     }
 
-    pub(super) fn add(&mut self, key: Key, journal: &Journal) {
-        let logs = names::logs_of(&journal.path);
+    pub(super) fn add(&mut self, key: Key, ledger: &Ledger) {
+        let logs = names::logs_of(&ledger.path);
         let paths = logs
             .iter()
-            .filter(|(_, it)| it.style == names::Style::Suffix || journal.kind != Kind::Log)
+            .filter(|(_, it)| it.style == names::Style::Suffix || ledger.kind != Kind::Log)
             .map(|(log, _)| Clue::Path(log));
-        let own = [Clue::Path(&journal.path), Clue::InDirectory(journal.directory, name(&journal.path))];
-        journal
+        let own = [Clue::Path(&ledger.path), Clue::InDirectory(ledger.directory, name(&ledger.path))];
+        ledger
             .generations
             .iter()
             .flat_map(Clue::of)
@@ -73,10 +73,10 @@ impl Index {
             .for_each(|clue| self.insert(&clue, key));
     }
 
-    /// The same for a journal of an earlier run, whose directory may have been replaced by a link.
-    pub(super) fn add_saved(&mut self, disk: &dyn Disk, key: Key, journal: &Journal) {
-        self.add(key, journal);
-        self.insert(&Clue::Path(&resolved(disk, &journal.path)), key);
+    /// The same for a ledger of an earlier run, whose directory may have been replaced by a link.
+    pub(super) fn add_saved(&mut self, disk: &dyn Disk, key: Key, ledger: &Ledger) {
+        self.add(key, ledger);
+        self.insert(&Clue::Path(&resolved(disk, &ledger.path)), key);
     }
 
     /// Enters the file that a new log has. Returns the logs that may have it too.
@@ -110,18 +110,18 @@ fn other_packing(path: &Path) -> PathBuf {
     })
 }
 
-/// Returns the logs from which the files of a journal may have come: by a rotation, also into a directory below, by gzip, or as a copy.
-fn origins(journal: &Journal) -> Vec<PathBuf> {
-    let mut logs: Vec<PathBuf> = names::logs_of(&journal.path).into_iter().map(|(log, _)| log).collect();
-    let is_archive = journal.generations.iter().all(|it| it.location != Location::Head);
-    let archived = logs.iter().chain(is_archive.then_some(&journal.path));
+/// Returns the logs from which the files of a ledger may have come: by a rotation, also into a directory below, by gzip, or as a copy.
+fn origins(ledger: &Ledger) -> Vec<PathBuf> {
+    let mut logs: Vec<PathBuf> = names::logs_of(&ledger.path).into_iter().map(|(log, _)| log).collect();
+    let is_archive = ledger.generations.iter().all(|it| it.location != Location::Head);
+    let archived = logs.iter().chain(is_archive.then_some(&ledger.path));
     let above: Vec<_> =
         archived.filter_map(|log| Some(log.parent()?.with_file_name(log.file_name()?))).collect();
-    logs.extend(above.into_iter().chain([other_packing(&journal.path)]).chain(names::copy_of(&journal.path)));
+    logs.extend(above.into_iter().chain([other_packing(&ledger.path)]).chain(names::copy_of(&ledger.path)));
     logs
 }
 
-/// The relation of another journal's path to a log.
+/// The relation of another ledger's path to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kin {
     None,
@@ -134,8 +134,8 @@ enum Kin {
     Backup,
 }
 
-fn kin(disk: &dyn Disk, log: &Log, other: &Journal) -> Kin {
-    let (own, path) = (&log.journal, resolved(disk, &other.path));
+fn kin(disk: &dyn Disk, log: &Log, other: &Ledger) -> Kin {
+    let (own, path) = (&log.ledger, resolved(disk, &other.path));
     let is_in_same_dir = own.directory != 0 && own.directory == other.directory;
     match own.kind {
         Kind::Added if log.terms.may_be_backup && names::is_rotation(&path, log.name()) => Kin::Backup,
@@ -170,7 +170,7 @@ fn is_elsewhere(cx: &Context, generation: &Generation, id: u64) -> bool {
 }
 
 /// Returns true if a log such as `orders-20261219.csv` may be a rotation of `origin` from before the two files that a note names.
-fn may_have_sent(origin: &Journal, log: &Journal) -> bool {
+fn may_have_sent(origin: &Ledger, log: &Ledger) -> bool {
     let shape = |file: &Path| names::Rotation::of(file, &origin.path).map(|it| it.shape);
     origin.known_since > Some(log.written())
         && origin
@@ -179,13 +179,13 @@ fn may_have_sent(origin: &Journal, log: &Journal) -> bool {
             .any(|it| it.location == Location::Rotated && it.has_file && shape(&it.path) == shape(&log.path))
 }
 
-/// Pairs the generations of two journals that are not paired yet. Sure evidence comes first, then names, from the oldest file on.
+/// Pairs the generations of two ledgers that are not paired yet. Sure evidence comes first, then names, from the oldest file on.
 fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
     // A log that is truncated has had several generations under one id.
     let has_id = |ours: &Generation, theirs: &Generation| {
         ours.version.id == theirs.version.id
             && other
-                .journal
+                .ledger
                 .generations
                 .iter()
                 .rfind(|it| it.version.id == theirs.version.id)
@@ -208,23 +208,23 @@ fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
                 // Each dated export may be copied to a fixed name.
                 Kin::Rotation if is_head => {
                     ours.seen == theirs.seen
-                        && !names::is_rotation(&other.journal.path, &log.journal.path)
-                        && names::date(&other.journal.path, &log.journal.path).is_some()
+                        && !names::is_rotation(&other.ledger.path, &log.ledger.path)
+                        && names::date(&other.ledger.path, &log.ledger.path).is_some()
                 }
                 Kin::Rotation => is_later,
                 Kin::Backup => true,
             }
     };
     let mut twins: Vec<Twin> = log
-        .journal
+        .ledger
         .twins
         .iter()
-        .filter(|twin| twin.journal == other.key && other.journal.index(twin.theirs).is_some())
+        .filter(|twin| twin.ledger == other.key && other.ledger.index(twin.theirs).is_some())
         .copied()
         .collect();
     let known = twins.len();
     for fits in [&is_sure as &dyn Fn(&Generation, &Generation) -> bool, &is_likely] {
-        for theirs in other.journal.generations.iter().filter(|it| it.seen.len > 0 && it.state != State::Copy)
+        for theirs in other.ledger.generations.iter().filter(|it| it.seen.len > 0 && it.state != State::Copy)
         {
             let is_twin = |(at, ours): &(usize, &Generation)| {
                 let may_be_copy =
@@ -235,9 +235,9 @@ fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
                     && log.content(cx, *at).is_ok_and(|content| has_sent_part(&content, theirs))
                     && (may_be_copy && is_likely(ours, theirs) || !is_elsewhere(cx, theirs, ours.version.id))
             };
-            let ours = log.journal.generations.iter().enumerate().find(is_twin);
+            let ours = log.ledger.generations.iter().enumerate().find(is_twin);
             twins.extend(ours.map(|(_, ours)| Twin {
-                journal: other.key,
+                ledger: other.key,
                 theirs: theirs.number,
                 ours: ours.number,
             }));
@@ -247,33 +247,33 @@ fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
 }
 
 impl Follower {
-    /// Returns the journals that share a clue or a twin with a log, also unloaded ones.
+    /// Returns the ledgers that share a clue or a twin with a log, also unloaded ones.
     fn similar(&self, key: Key) -> BTreeSet<Key> {
-        let journal = &self.logs[&key].journal;
+        let ledger = &self.logs[&key].ledger;
         let (files, origins) =
-            (journal.generations.iter().filter(|it| it.has_file && it.seen.len > 0), origins(journal));
-        let paths = origins.iter().chain([&journal.path]).map(|path| Clue::Path(path));
+            (ledger.generations.iter().filter(|it| it.has_file && it.seen.len > 0), origins(ledger));
+        let paths = origins.iter().chain([&ledger.path]).map(|path| Clue::Path(path));
         let clues = files
             .flat_map(Clue::of)
             .chain(paths)
-            .chain([Clue::InDirectory(journal.directory, name(&journal.path))]);
+            .chain([Clue::InDirectory(ledger.directory, name(&ledger.path))]);
         clues
             .flat_map(|clue| self.index.find(&clue))
-            .chain(journal.twins.iter().map(|twin| twin.journal))
+            .chain(ledger.twins.iter().map(|twin| twin.ledger))
             .collect()
     }
 
-    /// Returns the other journals that may have files of a log.
+    /// Returns the other ledgers that may have files of a log.
     fn relatives(&self, key: Key) -> Vec<(Key, Kin)> {
-        let (log, journal, keys) = (&self.logs[&key], &self.logs[&key].journal, self.similar(key));
-        // Another run may be adding a rotation while its log is followed. Later files are new to the journals of other commands.
+        let (log, ledger, keys) = (&self.logs[&key], &self.logs[&key].ledger, self.similar(key));
+        // Another run may be adding a rotation while its log is followed. Later files are new to the ledgers of other commands.
         let may_have = |other: &&Log| {
             other.key != key
-                && (other.journal.kind == Kind::Added) == (journal.kind == Kind::Added)
+                && (other.ledger.kind == Kind::Added) == (ledger.kind == Kind::Added)
                 && (other.sends() || self.unannounced.contains(&key))
         };
         let others = keys.iter().filter_map(|other| self.logs.get(other).map(|log| &**log)).filter(may_have);
-        others.map(|other| (other.key, kin(&*self.cx.disk, log, &other.journal))).collect()
+        others.map(|other| (other.key, kin(&*self.cx.disk, log, &other.ledger))).collect()
     }
 
     /// Has the other logs of this run give up the files that have moved to a changed one.
@@ -296,35 +296,35 @@ impl Follower {
         let new = find_twins(&self.cx, &self.logs[&key], &self.logs[&other], kin);
         let Some(log) = self.logs.get_mut(&key) else { return Ok(()) };
         if !new.is_empty() {
-            log.journal.twins.extend(new);
+            log.ledger.twins.extend(new);
             log.set_changed();
         }
         let is_here = |twin: &&Twin| {
-            twin.journal == other
-                && log.journal.index(twin.ours).is_some_and(|at| log.journal.generations[at].is_in_place())
+            twin.ledger == other
+                && log.ledger.index(twin.ours).is_some_and(|at| log.ledger.generations[at].is_in_place())
         };
-        let taken: Vec<u64> = log.journal.twins.iter().filter(is_here).map(|twin| twin.theirs).collect();
+        let taken: Vec<u64> = log.ledger.twins.iter().filter(is_here).map(|twin| twin.theirs).collect();
         if log.sends() && !taken.is_empty() && self.logs[&other].sends() {
             self.with(other, |other, cx| other.look(cx).map(|()| other.give_up(cx, &taken)))?;
         }
         Ok(())
     }
 
-    /// Adds empty journals for the producers under which the channel may know a new log, in case this machine has none.
+    /// Adds empty ledgers for the producers under which the channel may know a new log, in case this machine has none.
     fn add_aliases(&mut self, key: Key) {
-        let (journal, options) = (&self.logs[&key].journal, &self.cx.options);
-        let packed = names::unpacked(&journal.path)
-            .or_else(|| self.cx.inputs.is_named(&journal.path).then(|| other_packing(&journal.path)));
+        let (ledger, options) = (&self.logs[&key].ledger, &self.cx.options);
+        let packed = names::unpacked(&ledger.path)
+            .or_else(|| self.cx.inputs.is_named(&ledger.path).then(|| other_packing(&ledger.path)));
         let mut paths = Vec::from_iter(
             packed
                 .filter(|path| !options.follows || names::unpacked(path).is_none())
-                .filter(|path| options.unpacks() && !self.cx.disk.exists(path) && !self.has_journal(path)),
+                .filter(|path| options.unpacks() && !self.cx.disk.exists(path) && !self.has_ledger(path)),
         );
         // Earlier releases have given all machines without an id the same one.
-        paths.extend((options.identity == Identity::Machine(String::new())).then(|| journal.path.clone()));
+        paths.extend((options.identity == Identity::Machine(String::new())).then(|| ledger.path.clone()));
         for path in paths {
             let producer = u128::from_be_bytes(options.identity.producer(&options.channel, &path, 0).0);
-            let alias = Journal { path, producer: Some(producer), ..Journal::default() };
+            let alias = Ledger { path, producer: Some(producer), ..Ledger::default() };
             self.index.add(producer, &alias);
             self.logs.entry(producer).or_insert_with(|| Box::new(Log::new(producer, alias, None)));
         }
@@ -336,7 +336,7 @@ impl Follower {
             return Ok(true);
         }
         if self.logs[&key].is_first_run
-            && self.logs[&key].journal.kind == Kind::Log
+            && self.logs[&key].ledger.kind == Kind::Log
             && self.unannounced.contains(&key)
         {
             self.add_aliases(key);
@@ -344,32 +344,31 @@ impl Follower {
         if self.unannounced.contains(&key) {
             self.similar(key).into_iter().for_each(|other| self.load(other));
         }
-        let (channel, mut relatives) = (self.logs[&key].journal.channel, self.relatives(key));
+        let (channel, mut relatives) = (self.logs[&key].ledger.channel, self.relatives(key));
         relatives.retain(|(other, _)| {
             self.logs[other].sends()
-                || self.logs[other].journal.channel.is_none_or(|theirs| Some(theirs) == channel)
+                || self.logs[other].ledger.channel.is_none_or(|theirs| Some(theirs) == channel)
         });
         for &(other, kin) in &relatives {
             self.pair(key, other, kin)?;
-            let is_twin = self.logs[&key].journal.twins.iter().any(|twin| twin.journal == other);
+            let is_twin = self.logs[&key].ledger.twins.iter().any(|twin| twin.ledger == other);
             if (is_twin || kin != Kin::None) && self.ask(other) || is_twin && self.logs[&other].is_giving_up()
             {
                 return Ok(false);
             }
         }
         let Some(mut log) = self.logs.remove(&key) else { return Ok(true) };
-        for at in (0..log.journal.generations.len()).rev() {
+        for at in (0..log.ledger.generations.len()).rev() {
             self.adopt_generation(&mut log, at, &relatives);
         }
-        let is_unknown = !log.journal.has_records() && !log.is_ahead() && log.journal.twins.is_empty();
+        let is_unknown = !log.ledger.has_records() && !log.is_ahead() && log.ledger.twins.is_empty();
         let mut origins = relatives
             .iter()
             .filter(|(_, kin)| is_unknown && *kin == Kin::Origin)
             .map(|(other, _)| &self.logs[other]);
-        if let Some(origin) =
-            origins.find(|other| other.sends() && may_have_sent(&other.journal, &log.journal))
+        if let Some(origin) = origins.find(|other| other.sends() && may_have_sent(&other.ledger, &log.ledger))
         {
-            self.cx.report(&log.journal.path, EventKind::LeftOut(Reason::Stray(origin.journal.path.clone())));
+            self.cx.report(&log.ledger.path, EventKind::LeftOut(Reason::Stray(origin.ledger.path.clone())));
             log.terms.duty = Duty::None;
         }
         self.logs.insert(key, log);
@@ -377,24 +376,24 @@ impl Follower {
     }
 
     fn adopt_generation(&mut self, log: &mut Log, at: usize, relatives: &[(Key, Kin)]) {
-        let (ours, split) = (&log.journal.generations[at], hash_of_split(&self.cx.options.split));
+        let (ours, split) = (&log.ledger.generations[at], hash_of_split(&self.cx.options.split));
         if !ours.has_file || ours.state == State::Copy || log.is_reading(at) {
             return;
         }
         let twin = |twin: &Twin| {
             let (other, (_, kin)) =
-                (self.logs.get(&twin.journal)?, relatives.iter().find(|(key, _)| *key == twin.journal)?);
-            Some((other, &other.journal.generations[other.journal.index(twin.theirs)?], *kin))
+                (self.logs.get(&twin.ledger)?, relatives.iter().find(|(key, _)| *key == twin.ledger)?);
+            Some((other, &other.ledger.generations[other.ledger.index(twin.theirs)?], *kin))
         };
         let twins: Vec<_> =
-            log.journal.twins.iter().filter(|twin| twin.ours == ours.number).filter_map(twin).collect();
+            log.ledger.twins.iter().filter(|twin| twin.ours == ours.number).filter_map(twin).collect();
         let lines = |it: &Generation| if it.is_sent_from_start() { it.sent_lines() } else { 0 };
         let is_untouched =
-            lines(ours) == 0 && log.journal.stretches.iter().all(|it| it.generation != ours.number);
+            lines(ours) == 0 && log.ledger.stretches.iter().all(|it| it.generation != ours.number);
         // A position that the twin has adopted may be this log's own, from before a restore.
         let counts = |other: &Log, it: &Generation| {
-            let has_records = other.journal.has_records() || it.ahead.records > 0 || lines(it) == 0;
-            other.journal.channel == log.journal.channel
+            let has_records = other.ledger.has_records() || it.ahead.records > 0 || lines(it) == 0;
+            other.ledger.channel == log.ledger.channel
                 && it.is_sent_from_start()
                 && (it.sent.split == split || lines(it) == 0)
                 && if it.sent.is_adopted { is_untouched } else { has_records }
@@ -404,7 +403,7 @@ impl Follower {
             let was_left_out =
                 ours.location != Location::Head && twins.iter().any(|(_, it, _)| it.state == State::LeftOut);
             if is_untouched && ours.state == State::Pending && was_left_out {
-                log.journal.generations[at].leave_out();
+                log.ledger.generations[at].leave_out();
                 log.set_changed();
             }
             return;
@@ -414,10 +413,10 @@ impl Follower {
         if lines(theirs) <= lines(ours) && !is_restored {
             return;
         }
-        let is_moved = other.journal.kind == Kind::Log
-            && other.journal.path != log.journal.path
-            && !self.cx.disk.exists(&other.journal.path);
-        let from = other.journal.path.clone();
+        let is_moved = other.ledger.kind == Kind::Log
+            && other.ledger.path != log.ledger.path
+            && !self.cx.disk.exists(&other.ledger.path);
+        let from = other.ledger.path.clone();
         let event = if is_moved {
             EventKind::Moved(from)
         } else {
@@ -426,8 +425,8 @@ impl Follower {
         log.report_once(&mut self.cx, event);
         log.jump(at, theirs);
         // The log has gone on from there since.
-        if kin == Kin::Same || name(&other.journal.path) == name(&log.journal.path) {
-            let later = log.journal.generations[at..]
+        if kin == Kin::Same || name(&other.ledger.path) == name(&log.ledger.path) {
+            let later = log.ledger.generations[at..]
                 .iter_mut()
                 .filter(|it| it.state == State::LeftOut && log.is_first_run);
             later.for_each(|it| it.read_from(Position::default()));
@@ -437,7 +436,7 @@ impl Follower {
     /// Returns another log of this run that has sent just the lines that a log has.
     pub(super) fn equal_log(&self, key: Key) -> Option<PathBuf> {
         let own = self.logs[&key]
-            .journal
+            .ledger
             .generations
             .last()
             .filter(|it| it.seen.len > 0 && it.rows.as_ref().is_none_or(|rows| !rows.is_empty()))?;
@@ -448,8 +447,8 @@ impl Follower {
             .filter_map(|other| self.logs.get(&other));
         let mut equal = others.filter(|other| {
             other.terms.duty == Duty::Send
-                && other.journal.generations.iter().any(|it| it.has_file && it.sent.mark == own.seen)
+                && other.ledger.generations.iter().any(|it| it.has_file && it.sent.mark == own.seen)
         });
-        equal.next().map(|other| other.journal.path.clone())
+        equal.next().map(|other| other.ledger.path.clone())
     }
 }

@@ -1,17 +1,17 @@
 //! Limits the cost of logs that are gone. The newest stay in memory, older ones only on disk, and the oldest are forgotten.
 //!
-//! A journal that is read back is like one of an earlier run: it has no duty until its log appears again.
+//! A ledger that is read back is like one of an earlier run: it has no duty until its log appears again.
 
 use std::collections::BTreeSet;
 
 use super::Follower;
 use super::turns::MAX_OPEN;
 use crate::disk::{SECOND, Time, between};
-use crate::journal::store::{self, MAX_UNUSED};
-use crate::journal::{Generation, Key};
+use crate::ledger::store::{self, MAX_UNUSED};
+use crate::ledger::{Generation, Key};
 use crate::log::Log;
 
-/// The time between two counts of the unused journals.
+/// The time between two counts of the unused ledgers.
 const INTERVAL: Time = 10 * SECOND;
 
 impl Follower {
@@ -21,7 +21,7 @@ impl Follower {
         }
     }
 
-    /// Removes the unused journals beyond [`MAX_UNUSED`], and unloads those beyond [`MAX_OPEN`].
+    /// Removes the unused ledgers beyond [`MAX_UNUSED`], and unloads those beyond [`MAX_OPEN`].
     pub(super) fn tidy(&mut self) {
         self.tidied_at = self.cx.disk.now();
         let most = if self.cx.options.follows { MAX_OPEN } else { MAX_UNUSED };
@@ -29,13 +29,12 @@ impl Follower {
             return;
         }
         let loaded = self.logs.values().filter(|log| self.is_unused(log));
-        let mut unused: Vec<_> = loaded.map(|log| (log.journal.written(), log.key)).collect();
+        let mut unused: Vec<_> = loaded.map(|log| (log.ledger.written(), log.key)).collect();
         unused.extend(self.cx.unloaded.iter().map(|(key, written)| (*written, *key)));
         unused.sort_unstable();
         // A log that was moved may not have adopted the position of its twin yet.
-        let twins = self.awake.iter().flat_map(|key| &self.logs[key].journal.twins);
-        let needed: BTreeSet<Key> =
-            twins.map(|twin| twin.journal).chain(self.awake.iter().copied()).collect();
+        let twins = self.awake.iter().flat_map(|key| &self.logs[key].ledger.twins);
+        let needed: BTreeSet<Key> = twins.map(|twin| twin.ledger).chain(self.awake.iter().copied()).collect();
         let mut surplus = unused.len().saturating_sub(MAX_UNUSED);
         unused.truncate(unused.len().saturating_sub(most));
         for (_, key) in unused.into_iter().filter(|(_, key)| !needed.contains(key)) {
@@ -54,12 +53,12 @@ impl Follower {
     }
 
     fn is_unused(&self, log: &Log) -> bool {
-        !log.journal.generations.iter().any(Generation::is_in_place)
-            && !self.cx.inputs.is_named(&log.journal.path)
-            && store::is_unused(&*self.cx.disk, &log.journal)
+        !log.ledger.generations.iter().any(Generation::is_in_place)
+            && !self.cx.inputs.is_named(&log.ledger.path)
+            && store::is_unused(&*self.cx.disk, &log.ledger)
     }
 
-    /// Returns false if the journal is still needed.
+    /// Returns false if the ledger is still needed.
     fn forget(&mut self, key: Key) -> bool {
         // Another command may have taken it up since it was unloaded.
         self.load(key);
@@ -76,19 +75,19 @@ impl Follower {
         let Some(log) = self.logs.get_mut(&key).filter(|log| log.can_be_forgotten()) else { return };
         log.save(&mut self.cx);
         if log.can_be_unloaded() {
-            self.cx.unloaded.insert(key, log.journal.written());
+            self.cx.unloaded.insert(key, log.ledger.written());
             self.logs.remove(&key);
             // Its file may come back before a search has seen it missing.
             self.discovery.search_again();
         }
     }
 
-    /// Reads a journal back, if it was unloaded. If it cannot be read, the channel's note stands in for it.
+    /// Reads a ledger back, if it was unloaded. If it cannot be read, the channel's note stands in for it.
     pub(super) fn load(&mut self, key: Key) {
         if self.cx.unloaded.remove(&key).is_some()
-            && let Some((journal, saved)) = self.cx.store.as_ref().and_then(|store| store.read(key))
+            && let Some((ledger, saved)) = self.cx.store.as_ref().and_then(|store| store.read(key))
         {
-            self.logs.insert(key, Box::new(Log::new(key, journal, Some(saved))));
+            self.logs.insert(key, Box::new(Log::new(key, ledger, Some(saved))));
         }
     }
 }

@@ -9,7 +9,7 @@ use netchan_formats::encoding::Kind;
 use super::content::Content;
 use super::snapshot::Snapshot;
 use crate::disk::Disk;
-use crate::journal::Obstacle;
+use crate::ledger::Obstacle;
 use crate::mark::{self, Checksum, Ends, Mark, WINDOW};
 use crate::plan::{Contents, Role};
 

@@ -9,7 +9,7 @@ use netchan_formats::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter, j
 
 use super::content::{Content, Input};
 use crate::event::ErrorKind;
-use crate::journal::{Ahead, End, Position, Rest};
+use crate::ledger::{Ahead, End, Position, Rest};
 use crate::mark::{Ends, Mark, WINDOW};
 use crate::options::Options;
 

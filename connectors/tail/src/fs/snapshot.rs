@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::inputs::Inputs;
 use super::listing::{Listing, Listings};
 use crate::disk::{Disk, File, Stat};
-use crate::journal::{Journal, Key, Kind, State};
+use crate::ledger::{Key, Kind, Ledger, State};
 use crate::names::{self, Rotation, Style, directory, name};
 use crate::plan::align::COPY_AGE;
 use crate::plan::{Entry, Role};
@@ -55,31 +55,24 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
-    /// `searched` is the serial of a listing that has no renamed files beyond those of the journal.
-    pub(crate) fn snapshot(
-        &mut self,
-        journal: &Journal,
-        held: &[Held],
-        searched: u64,
-    ) -> io::Result<Snapshot> {
+    /// `searched` is the serial of a listing that has no renamed files beyond those of the ledger.
+    pub(crate) fn snapshot(&mut self, ledger: &Ledger, held: &[Held], searched: u64) -> io::Result<Snapshot> {
         // The rotated files of a link are where it points to.
-        let target = self.disk.resolve(&journal.path).unwrap_or_else(|_| journal.path.clone());
+        let target = self.disk.resolve(&ledger.path).unwrap_or_else(|_| ledger.path.clone());
         let mut files = Vec::from_iter(self.entry(target.clone(), Role::Head));
         let listing = match self.listings.get(self.disk, directory(&target)) {
             // A file can be read without the right to list its directory, until it is rotated.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Arc::default(),
             listing => listing?,
         };
-        if journal.kind == Kind::Log {
+        if ledger.kind == Kind::Log {
             let head = files.first().map(|head| head.stat.id);
             files.extend(
-                self.rotated(journal, &target, &listing)
-                    .into_iter()
-                    .filter(|file| Some(file.stat.id) != head),
+                self.rotated(ledger, &target, &listing).into_iter().filter(|file| Some(file.stat.id) != head),
             );
         }
         let has = |files: &[Entry], id: u64| files.iter().any(|file| file.stat.has_id(id));
-        for generation in journal
+        for generation in ledger
             .generations
             .iter()
             .filter(|it| it.state == State::Pending || it.state == State::Done && !it.is_aside)
@@ -114,13 +107,13 @@ impl Scanner<'_> {
             };
             open.insert(files.len(), held.clone());
             files.push(Entry {
-                path: journal.path.clone(),
+                path: ledger.path.clone(),
                 stat,
                 role: Role::Held(held.generation),
                 is_input: false,
             });
         }
-        let stem = stem(&journal.path, &target);
+        let stem = stem(&ledger.path, &target);
         let is_torn = self.listings.get(self.disk, directory(&target)).is_ok_and(|now| {
             now.serial != listing.serial && !now.with_prefix(stem).eq(listing.with_prefix(stem))
         });
@@ -132,13 +125,13 @@ impl Scanner<'_> {
         Some(Entry { is_input: self.inputs.has(&path), path, stat, role })
     }
 
-    fn rotated(&self, journal: &Journal, target: &Path, listing: &Listing) -> Vec<Entry> {
-        let (log, newest) = (&journal.path, names::date(target, &journal.path));
+    fn rotated(&self, ledger: &Ledger, target: &Path, listing: &Listing) -> Vec<Entry> {
+        let (log, newest) = (&ledger.path, names::date(target, &ledger.path));
         // A link never goes back to an earlier date, whatever the times of its targets are.
-        let unfinished = journal.generations.iter().find(|it| it.state == State::Pending);
+        let unfinished = ledger.generations.iter().find(|it| it.state == State::Pending);
         let oldest = newest.as_ref().and(unfinished).and_then(|it| names::date(&it.path, log));
         let rotation = |file: &Path| match names::date(file, log) {
-            date @ Some(_) if date < oldest && journal.generations.iter().all(|it| it.path != file) => None,
+            date @ Some(_) if date < oldest && ledger.generations.iter().all(|it| it.path != file) => None,
             date @ Some(_) if date < newest => {
                 Rotation::of(file, log).map(|it| Rotation { style: it.style.min(Style::Infix), ..it })
             }
@@ -168,11 +161,11 @@ impl Scanner<'_> {
         let is_twin = |file: &Path| names::unpacked(file).is_some_and(|plain| named.contains_key(&plain));
         let wanted =
             named.iter().filter(|(file, it)| !(it.has_ending && has_plain_counters || is_twin(file)));
-        let since = journal.generations.last().map(|last| last.written.saturating_sub(COPY_AGE));
+        let since = ledger.generations.last().map(|last| last.written.saturating_sub(COPY_AGE));
         let may_be_ours = |file: &Entry| {
             let is_recent = since.is_some_and(|since| file.stat.changed >= since)
                 && !(has_suffixes && file.number().is_some());
-            let is_known = || journal.generations.iter().any(|it| file.stat.has_id(it.version.id));
+            let is_known = || ledger.generations.iter().any(|it| file.stat.has_id(it.version.id));
             file.is_sure_rotation() || file.is_input || is_recent || is_known()
         };
         wanted

@@ -8,7 +8,7 @@ use super::{Context, Duty, Log, Progress};
 use crate::disk::{Time, between};
 use crate::event::{ErrorKind, EventKind};
 use crate::fs::reader::Joint;
-use crate::journal::{End, Generation, Location, Loss, Obstacle, Position, Rest, State};
+use crate::ledger::{End, Generation, Location, Loss, Obstacle, Position, Rest, State};
 use crate::mark::WINDOW;
 use crate::names::name;
 use crate::plan::ending::{Ending, Shared, Succession, hash_of_row};
@@ -22,7 +22,7 @@ impl Log {
         at: usize,
         next: Option<usize>,
     ) -> Result<Progress, ErrorKind> {
-        let old = &self.journal.generations[at];
+        let old = &self.ledger.generations[at];
         let (None, Some(next)) = (&old.obstacle, next) else {
             self.finish_unreadable(cx, at);
             return Ok(Progress::Busy);
@@ -37,7 +37,7 @@ impl Log {
             true => return self.send_rest(cx, at, next),
             false => self.ending(cx, at, next)?,
         };
-        let (log, after) = (&self.journal.path, &self.journal.generations[next]);
+        let (log, after) = (&self.ledger.path, &self.ledger.generations[next]);
         let before = if after.has_file { after.path.clone() } else { log.clone() };
         let is_end_known = old.location != Location::Head || old.is_blank();
         match ending {
@@ -48,16 +48,16 @@ impl Log {
             Ending::Refused if self.terms.duty == Duty::Send => return Err(ErrorKind::Changed),
             Ending::Refused | Ending::Lost => {
                 let since = self.lose(at).map(Timestamp);
-                let after = self.journal.generations[..=at]
+                let after = self.ledger.generations[..=at]
                     .iter()
                     .rfind(|it| it.is_in_place() && !it.is_aside)
                     .map(|it| it.path.clone());
-                cx.report(&self.journal.path, EventKind::Lost { since, after, before });
+                cx.report(&self.ledger.path, EventKind::Lost { since, after, before });
             }
         }
         let is_unsent = self.count == Some(0)
-            && self.journal.generations[..=at].iter().all(|it| it.repeats_until == 0 && !it.sent.is_adopted);
-        let (earlier, later) = self.journal.generations.split_at_mut(next);
+            && self.ledger.generations[..=at].iter().all(|it| it.repeats_until == 0 && !it.sent.is_adopted);
+        let (earlier, later) = self.ledger.generations.split_at_mut(next);
         let (old, after) = (&mut earlier[at], &mut later[0]);
         // After a restore, a record that a rotation has split may be joined in another way than before.
         if after.state.is_followed() && after.sent_lines() == 0 && !old.is_blank() {
@@ -82,7 +82,7 @@ impl Log {
     }
 
     fn end_stretch(&mut self, at: usize) {
-        if self.journal.current() == Some(at) {
+        if self.ledger.current() == Some(at) {
             self.reading = None;
         }
         self.set_changed();
@@ -90,17 +90,17 @@ impl Log {
 
     /// Has the next record tell of a loss in a generation. Returns the time of the last line before.
     fn lose(&mut self, at: usize) -> Option<Time> {
-        let last = self.journal.generations[..=at].iter().rfind(|it| it.sent_lines() > 0);
+        let last = self.ledger.generations[..=at].iter().rfind(|it| it.sent_lines() > 0);
         let (sequence, since) =
             (self.count.unwrap_or(0), last.map(|it| it.sent.written).filter(|time| *time > 0));
-        self.journal.loss =
-            self.journal.loss.filter(|untold| untold.sequence >= sequence).or(Some(Loss { sequence, since }));
+        self.ledger.loss =
+            self.ledger.loss.filter(|untold| untold.sequence >= sequence).or(Some(Loss { sequence, since }));
         self.has_lost = true;
         since
     }
 
     fn finish_unreadable(&mut self, cx: &mut Context, at: usize) {
-        let old = &mut self.journal.generations[at];
+        let old = &mut self.ledger.generations[at];
         old.state = State::Done;
         if let Some(why) = old.obstacle.as_ref().filter(|_| has_hidden_lines(old)) {
             cx.report(&old.path, EventKind::Damaged(why.text()));
@@ -113,7 +113,7 @@ impl Log {
     /// Returns a rotated file that the user can unpack or restore, and before which a run that does not follow therefore ends.
     pub(crate) fn blocking_file(&self) -> Option<(&Generation, &Obstacle)> {
         let pending = self
-            .journal
+            .ledger
             .generations
             .iter()
             .filter(|it| it.state == State::Pending && it.has_file && has_hidden_lines(it));
@@ -123,7 +123,7 @@ impl Log {
 
     /// Returns true if only the unsent part of the log was edited, as when an invalid line is corrected. A header alone proves nothing.
     fn is_continued_by(&self, cx: &Context, at: usize, next: usize) -> io::Result<bool> {
-        let (old, new) = (&self.journal.generations[at], &self.journal.generations[next]);
+        let (old, new) = (&self.ledger.generations[at], &self.ledger.generations[next]);
         let is_replaced = matches!(old.location, Location::Head | Location::Held)
             && next == at + 1
             && new.was_head
@@ -131,7 +131,7 @@ impl Log {
             && new.sent.mark.len == 0;
         if !is_replaced
             || old.unsent() == 0
-            || old.sent.line <= u64::from(cx.options.is_table(&self.journal.path) || old.ahead.records > 0)
+            || old.sent.line <= u64::from(cx.options.is_table(&self.ledger.path) || old.ahead.records > 0)
         {
             return Ok(false);
         }
@@ -142,18 +142,18 @@ impl Log {
 
     fn merge(&mut self, cx: &mut Context, at: usize, next: usize) {
         self.end_stretch(at);
-        let Generation { number, sent, ahead, repeats_until, .. } = self.journal.generations.remove(at);
-        let new = &mut self.journal.generations[next - 1];
+        let Generation { number, sent, ahead, repeats_until, .. } = self.ledger.generations.remove(at);
+        let new = &mut self.ledger.generations[next - 1];
         self.held.retain(|held| held.generation != number);
         (new.number, new.sent, new.ahead, new.repeats_until) = (number, sent, ahead, repeats_until);
         if cx.options.follows {
-            cx.report(&self.journal.path, EventKind::Edited(sent.line));
+            cx.report(&self.ledger.path, EventKind::Edited(sent.line));
         }
     }
 
     /// Returns true if an editor has saved the file anew, with its unfinished last line.
     fn is_rest_kept_by(&self, cx: &Context, at: usize, next: usize) -> io::Result<bool> {
-        let (old, new) = (&self.journal.generations[at], &self.journal.generations[next]);
+        let (old, new) = (&self.ledger.generations[at], &self.ledger.generations[next]);
         if old.location != Location::Held
             || old.rest() == Some(Rest::NextRecord)
             || !new.was_head
@@ -170,8 +170,7 @@ impl Log {
     /// Sends the open record, together with its end if a rotation has put that into the next file.
     fn send_rest(&mut self, cx: &mut Context, at: usize, next: usize) -> Result<Progress, ErrorKind> {
         self.turn_to(cx, at)?;
-        let (old, new, options) =
-            (&self.journal.generations[at], &self.journal.generations[next], &cx.options);
+        let (old, new, options) = (&self.ledger.generations[at], &self.ledger.generations[next], &cx.options);
         let (len, is_cut) = (old.unsent(), old.rest() != Some(Rest::NextRecord));
         let end = match between(self.sight.time.unwrap_or_default(), new.quiet_since) {
             _ if new.location != Location::Head || options.is_complete && !options.follows => End::All,
@@ -196,14 +195,14 @@ impl Log {
         match joint {
             Joint::Open => Ok(Progress::Waiting),
             Joint::None => {
-                self.journal.generations[at].joined.take().inspect(|_| self.set_changed());
+                self.ledger.generations[at].joined.take().inspect(|_| self.set_changed());
                 self.read(cx, at, End::All)
             }
             Joint::Record(record, end) => {
                 if is_cut {
                     cx.report(&old.path, EventKind::Joined(new.path.clone()));
                 }
-                self.journal.generations[at].joined = Some(end);
+                self.ledger.generations[at].joined = Some(end);
                 self.set_changed();
                 self.save(cx);
                 self.send(cx, at, record, Some(len));
@@ -214,19 +213,19 @@ impl Log {
     }
 
     fn ending(&self, cx: &Context, at: usize, next: usize) -> io::Result<Ending> {
-        let (generations, old) = (&self.journal.generations, &self.journal.generations[at]);
+        let (generations, old) = (&self.ledger.generations, &self.ledger.generations[at]);
         let succession = Succession {
             old,
             next: &generations[next],
             was_rotated: generations[at + 1..=next].iter().any(|it| !it.was_head),
             shared: if old.is_in_place() { Shared::SomeOrUnknown } else { self.shared(cx, at, next)? },
-            is_export: cx.options.is_export(&self.journal.path),
+            is_export: cx.options.is_export(&self.ledger.path),
             follows: cx.options.follows,
-            has_records: (self.count > Some(0) || self.journal.has_records() || old.sent.is_adopted)
+            has_records: (self.count > Some(0) || self.ledger.has_records() || old.sent.is_adopted)
                 && old.sent_lines() > 0,
             is_given_up: !cx.options.follows
                 && !generations.iter().any(Generation::is_head)
-                && !name(&generations[next].path).starts_with(name(&self.journal.path)),
+                && !name(&generations[next].path).starts_with(name(&self.ledger.path)),
             is_deleted: old.location == Location::Held
                 && (!old.has_file || self.content(cx, at)?.file.stat()?.is_deleted),
         };
@@ -234,8 +233,8 @@ impl Log {
     }
 
     fn shared(&self, cx: &Context, at: usize, next: usize) -> io::Result<Shared> {
-        let new = &self.journal.generations[next];
-        let Some(rows) = self.journal.generations[at].rows.as_ref().filter(|_| new.has_file) else {
+        let new = &self.ledger.generations[next];
+        let Some(rows) = self.ledger.generations[at].rows.as_ref().filter(|_| new.has_file) else {
             return Ok(Shared::SomeOrUnknown);
         };
         let (mut input, mut missing, mut line) =

@@ -7,7 +7,7 @@ use crate::disk::{MINUTE, Stat, between};
 use crate::event::EventKind;
 use crate::fs::content::Content;
 use crate::fs::snapshot::{Held, Snapshot};
-use crate::journal::{Generation, Journal, Location, State};
+use crate::ledger::{Generation, Ledger, Location, State};
 use crate::plan::Role;
 
 /// Files of each log that are kept open whatever their size.
@@ -26,22 +26,22 @@ impl Log {
         let (copies, files) =
             (self.held.iter().filter(|it| it.is_copy), self.held.iter().filter(|it| !it.is_copy));
         let size = |held: &Held| {
-            self.journal.index(held.generation).map_or(0, |at| self.journal.generations[at].version.size)
+            self.ledger.index(held.generation).map_or(0, |at| self.ledger.generations[at].version.size)
         };
         copies.chain(files.skip(ALWAYS_HELD)).map(|held| size(held).max(MIN_BYTES)).sum()
     }
 
     /// Closes the files of the generations that `is_over` selects.
     pub(super) fn release(&mut self, is_over: impl Fn(&Generation) -> bool) {
-        for generation in self.journal.generations.iter_mut().filter(|it| is_over(it)) {
+        for generation in self.ledger.generations.iter_mut().filter(|it| is_over(it)) {
             self.held.retain(|held| held.generation != generation.number);
             generation.has_file &= generation.location != Location::Held;
         }
         self.held.shrink_to_fit();
     }
 
-    /// Fits the open files to an aligned journal, whose generations are in these `files` of a snapshot.
-    pub(super) fn realign_held(&mut self, journal: &Journal, snapshot: &Snapshot, files: &[Option<usize>]) {
+    /// Fits the open files to an aligned ledger, whose generations are in these `files` of a snapshot.
+    pub(super) fn realign_held(&mut self, ledger: &Ledger, snapshot: &Snapshot, files: &[Option<usize>]) {
         // An overwritten file is of no use any more beside its copy.
         for used in files.iter().flatten().filter_map(|file| snapshot.held.get(file)) {
             self.held.retain(|held| held.generation != used.generation || held.is_copy == used.is_copy);
@@ -55,7 +55,7 @@ impl Log {
         // A log that was empty or is truncated may be another generation now.
         for held in self.held.iter_mut().filter(|held| !held.is_copy) {
             let owner =
-                journal.generations.iter().rfind(|it| it.is_in_place() && it.version.id == held.stat.id);
+                ledger.generations.iter().rfind(|it| it.is_in_place() && it.version.id == held.stat.id);
             held.generation = owner.map_or(held.generation, |it| it.number);
         }
     }
@@ -65,16 +65,16 @@ impl Log {
         if self.sight.is_stale {
             return;
         }
-        let (now, journal) = (cx.disk.now(), &self.journal);
+        let (now, ledger) = (cx.disk.now(), &self.ledger);
         self.held.retain(|held| {
             let is_useful = |it: &Generation| {
                 it.version.id == held.stat.id
                     && (!held.is_copy || it.unsent() > 0 || it.location == Location::Held)
             };
-            journal.index(held.generation).is_some_and(|at| is_useful(&journal.generations[at]))
+            ledger.index(held.generation).is_some_and(|at| is_useful(&ledger.generations[at]))
         });
         // A writer may add late lines to a deleted file. It is closed after a while, to free its space.
-        let last_done = journal.generations.iter().rfind(|it| it.state == State::Done).map(|it| it.number);
+        let last_done = ledger.generations.iter().rfind(|it| it.state == State::Done).map(|it| it.number);
         let is_wanted = |it: &Generation| match it.state {
             State::Pending if it.unsent() > 0 || it.location != Location::Held => true,
             State::Done if Some(it.number) != last_done => false,
@@ -82,8 +82,8 @@ impl Log {
         };
         self.release(|it| !it.has_file || !is_wanted(it));
         self.drop_unused_reader();
-        for at in 0..self.journal.generations.len() {
-            let it = &self.journal.generations[at];
+        for at in 0..self.ledger.generations.len() {
+            let it = &self.ledger.generations[at];
             if it.state != State::Pending || !it.has_file {
                 continue;
             }
@@ -101,7 +101,7 @@ impl Log {
             }
             let waits = it.unsent() > 0 && (is_stalled || cx.options.is_complete && it.rest().is_some());
             match it.location {
-                Location::Head if waits && cx.options.is_export(&self.journal.path) => {
+                Location::Head if waits && cx.options.is_export(&self.ledger.path) => {
                     drop(self.copy(cx, at, room))
                 }
                 Location::Held if waits && is_stalled => self.report_once(cx, EventKind::Held),
@@ -112,7 +112,7 @@ impl Log {
 
     /// Copies what the follower's copy of a generation lacks. Like any file, the copy is used only if it has the generation's hashes.
     fn copy(&mut self, cx: &Context, at: usize, room: &mut u64) -> io::Result<()> {
-        let (it, Some(store)) = (&self.journal.generations[at], &cx.store) else { return Ok(()) };
+        let (it, Some(store)) = (&self.ledger.generations[at], &cx.store) else { return Ok(()) };
         let (size, known) =
             (it.version.size, self.held.iter().position(|held| held.generation == it.number && held.is_copy));
         let start = known.map_or(0, |known| self.held[known].stat.size);

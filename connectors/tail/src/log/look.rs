@@ -1,4 +1,4 @@
-//! Brings the journal up to date with the files.
+//! Brings the ledger up to date with the files.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
@@ -12,7 +12,7 @@ use crate::event::{ErrorKind, EventKind, Reason};
 use crate::fs::inputs::original_of;
 use crate::fs::probe::Probe;
 use crate::fs::snapshot::Snapshot;
-use crate::journal::{Generation, Journal, Kind, Location, Obstacle, State, Version, legacy, store};
+use crate::ledger::{Generation, Kind, Ledger, Location, Obstacle, State, Version, legacy, store};
 use crate::names::directory;
 use crate::plan::align::{Alignment, align};
 use crate::plan::{Contents, Entry, Role, Scene};
@@ -32,25 +32,25 @@ impl Log {
     }
 
     fn head(&self) -> Option<&Generation> {
-        self.journal.generations.last().filter(|last| last.is_head())
+        self.ledger.generations.last().filter(|last| last.is_head())
     }
 
     /// Looks at the log and its `depth` newest files, and at all others only if more has happened than that the log has grown.
     pub(crate) fn glance(&mut self, cx: &mut Context, depth: usize) -> Result<(), ErrorKind> {
-        let (now, head) = (cx.disk.now(), cx.disk.stat(&self.journal.path).ok());
+        let (now, head) = (cx.disk.now(), cx.disk.stat(&self.ledger.path).ok());
         let is_unchanged = |it: &Generation| match it.location {
             Location::Head => true,
             Location::Held => false,
             _ => cx.disk.stat(&it.path).is_ok_and(|stat| Version::new(&stat, false) == it.version),
         };
         if self.sight.is_stale
-            || !self.journal.generations.iter().rev().take(depth).filter(|it| it.has_file).all(is_unchanged)
+            || !self.ledger.generations.iter().rev().take(depth).filter(|it| it.has_file).all(is_unchanged)
         {
             return self.look(cx);
         }
         let (known, listing) = (self.head(), self.sight.listing);
         let mut has_same_names = || {
-            let dir = directory(known.map_or(&self.journal.path, |known| &known.path));
+            let dir = directory(known.map_or(&self.ledger.path, |known| &known.path));
             cx.listings.get(&*cx.disk, dir).is_ok_and(|now| now.serial == listing)
         };
         let is_done = match (head, known) {
@@ -81,8 +81,8 @@ impl Log {
 
     /// Takes the new lines of the log. Returns false if it has changed in another way.
     fn grow(&mut self, cx: &mut Context, stat: Stat, now: Time) -> io::Result<bool> {
-        let at = self.journal.generations.len() - 1;
-        let mut grown = self.journal.generations[at].clone();
+        let at = self.ledger.generations.len() - 1;
+        let mut grown = self.ledger.generations[at].clone();
         let snapshot = Snapshot {
             files: vec![Entry { path: grown.path.clone(), stat, role: Role::Head, is_input: true }],
             ..Snapshot::default()
@@ -90,23 +90,23 @@ impl Log {
         let probe = Probe::new(&*cx.disk, &snapshot, cx.options.unpacks());
         if probe.is_gzip(0)
             || probe.whole(0).1.is_some()
-            || !self.scene(cx, &self.journal, &probe, now).has(0, &grown)
+            || !self.scene(cx, &self.ledger, &probe, now).has(0, &grown)
         {
             return Ok(false);
         }
         self.gauge(cx, &probe, now).measure(&mut grown, 0);
         let is_valid = probe.is_valid()?;
         if is_valid {
-            (self.journal.generations[at], self.grown_at) = (grown, now);
+            (self.ledger.generations[at], self.grown_at) = (grown, now);
             self.set_progress(at);
         }
         Ok(is_valid)
     }
 
-    fn scene<'a>(&self, cx: &Context, journal: &'a Journal, probe: &'a Probe<'_>, now: Time) -> Scene<'a> {
-        let (is_watched, is_strict) = (self.is_watched(now), cx.options.resends_edits(&journal.path));
+    fn scene<'a>(&self, cx: &Context, ledger: &'a Ledger, probe: &'a Probe<'_>, now: Time) -> Scene<'a> {
+        let (is_watched, is_strict) = (self.is_watched(now), cx.options.resends_edits(&ledger.path));
         Scene {
-            generations: &journal.generations,
+            generations: &ledger.generations,
             files: &probe.snapshot.files,
             contents: probe,
             now,
@@ -116,13 +116,13 @@ impl Log {
     }
 
     fn gauge<'a>(&'a self, cx: &'a Context, probe: &'a Probe<'a>, now: Time) -> Gauge<'a> {
-        Gauge { probe, options: &cx.options, log: &self.journal.path, limit: self.terms.limit, now }
+        Gauge { probe, options: &cx.options, log: &self.ledger.path, limit: self.terms.limit, now }
     }
 
-    /// Aligns the journal with a snapshot. The log stays stale if the files change meanwhile.
+    /// Aligns the ledger with a snapshot. The log stays stale if the files change meanwhile.
     pub(crate) fn look(&mut self, cx: &mut Context) -> Result<(), ErrorKind> {
         let now = cx.disk.now();
-        let snapshot = cx.scanner().snapshot(&self.journal, &self.held, self.sight.listing)?;
+        let snapshot = cx.scanner().snapshot(&self.ledger, &self.held, self.sight.listing)?;
         let signature = BuildHasherDefault::<DefaultHasher>::new().hash_one(&snapshot.files);
         if self.sight.is_stale || signature != self.sight.signature {
             let was_stale = std::mem::replace(&mut self.sight.is_stale, true);
@@ -146,11 +146,11 @@ impl Log {
         now: Time,
         was_stale: bool,
     ) -> Result<bool, ErrorKind> {
-        let (snapshot, mut journal) = (probe.snapshot, self.journal.clone());
+        let (snapshot, mut ledger) = (probe.snapshot, self.ledger.clone());
         let is_young = |file: usize| between(now, snapshot.files[file].stat.changed) < SETTLE_TIME;
         let is_new_head = |file: &Entry| {
             file.role == Role::Head
-                && journal.generations.last().is_none_or(|last| last.version != file.version())
+                && ledger.generations.last().is_none_or(|last| last.version != file.version())
         };
         let head = snapshot.files.iter().position(is_new_head);
         // The log is measured first. A truncation during the alignment then shows afterwards.
@@ -163,24 +163,24 @@ impl Log {
 
         // A file that has got lines before it was compressed is found by all of them.
         for (file, held) in snapshot.held.iter().filter(|(_, held)| !held.is_copy) {
-            if let Some(at) = journal.index(held.generation)
-                && self.scene(cx, &journal, probe, now).has(*file, &journal.generations[at])
+            if let Some(at) = ledger.index(held.generation)
+                && self.scene(cx, &ledger, probe, now).has(*file, &ledger.generations[at])
             {
-                self.gauge(cx, probe, now).measure(&mut journal.generations[at], *file);
+                self.gauge(cx, probe, now).measure(&mut ledger.generations[at], *file);
             }
         }
-        let Some(mut alignment) = align(&self.scene(cx, &journal, probe, now)) else { return Ok(false) };
+        let Some(mut alignment) = align(&self.scene(cx, &ledger, probe, now)) else { return Ok(false) };
         if obstacle.is_some() {
             alignment.new.retain(|file| *file != head);
             alignment.files.iter_mut().for_each(|file| *file = file.filter(|file| Some(*file) != head));
         }
-        if journal.kind == Kind::Added {
+        if ledger.kind == Kind::Added {
             alignment.new.clear();
         }
         let mut before_start = self.sight.before_start;
-        let is_fresh = self.saved.is_none() && journal.generations.is_empty() && before_start.is_none();
+        let is_fresh = self.saved.is_none() && ledger.generations.is_empty() && before_start.is_none();
         let gauge = self.gauge(cx, probe, now);
-        let files = gauge.apply(&mut journal, &alignment);
+        let files = gauge.apply(&mut ledger, &alignment);
         if before_start.is_none() {
             let is_wanted = |file: &Entry| {
                 file.role == Role::Head || self.terms.sends_rotated || file.is_input && !cx.options.follows
@@ -188,43 +188,43 @@ impl Log {
             let is_first = |(it, file): (&Generation, &Option<usize>)| {
                 !it.is_aside && file.is_some_and(|file| is_wanted(&snapshot.files[file]))
             };
-            let first = journal.generations.iter().zip(&files).position(is_first).unwrap_or(files.len());
+            let first = ledger.generations.iter().zip(&files).position(is_first).unwrap_or(files.len());
             before_start =
-                Some(journal.generations[..first].iter().rfind(|it| !it.is_blank()).map(|it| it.number));
+                Some(ledger.generations[..first].iter().rfind(|it| !it.is_blank()).map(|it| it.number));
             if is_fresh {
-                journal.begin_at(first, false);
-                journal.generations.iter_mut().take(first + 1).for_each(|it| it.repeats_until = 0);
+                ledger.begin_at(first, false);
+                ledger.generations.iter_mut().take(first + 1).for_each(|it| it.repeats_until = 0);
             }
         }
-        let edited = gauge.measure_all(&mut journal, &files);
+        let edited = gauge.measure_all(&mut ledger, &files);
         let is_unready = |(it, file): (&Generation, &Option<usize>)| {
             matches!(it.obstacle, Some(Obstacle::Damaged(_) | Obstacle::Denied(_)))
                 && it.state == State::Pending
                 && file.is_some_and(is_young)
         };
-        let later = cx.scanner().snapshot(&self.journal, &self.held, self.sight.listing)?;
+        let later = cx.scanner().snapshot(&self.ledger, &self.held, self.sight.listing)?;
         if !probe.is_valid()?
             || !snapshot.is_confirmed_by(&later)
-            || journal.generations.iter().zip(&files).any(is_unready)
+            || ledger.generations.iter().zip(&files).any(is_unready)
         {
             return Ok(false);
         }
 
         self.report_obstacle(cx, obstacle)?;
-        self.realign_held(&journal, snapshot, &files);
+        self.realign_held(&ledger, snapshot, &files);
         if head.is_some() {
-            self.check_copy(cx, &mut journal);
+            self.check_copy(cx, &mut ledger);
         }
-        journal.directory = if snapshot.listing.id == 0 { journal.directory } else { snapshot.listing.id };
-        journal.prune();
-        if self.saved.is_none() || store::encode(&journal)? != store::encode(&self.journal)? {
+        ledger.directory = if snapshot.listing.id == 0 { ledger.directory } else { snapshot.listing.id };
+        ledger.prune();
+        if self.saved.is_none() || store::encode(&ledger)? != store::encode(&self.ledger)? {
             self.set_changed();
         }
         if head.is_some() && self.has_looked() {
             self.grown_at = now;
         }
-        edited.into_iter().for_each(|lines| cx.report(&journal.path, EventKind::Edited(lines)));
-        (self.journal, self.sight.before_start, self.sight.has_changed) = (journal, before_start, true);
+        edited.into_iter().for_each(|lines| cx.report(&ledger.path, EventKind::Edited(lines)));
+        (self.ledger, self.sight.before_start, self.sight.has_changed) = (ledger, before_start, true);
         self.sight.has_others = files.iter().flatten().count() < snapshot.files.len();
         self.report_doubts(cx, &snapshot.files, &alignment);
         Ok(true)
@@ -233,7 +233,7 @@ impl Log {
     /// Returns the reason why the file under the log's name cannot be sent as it is.
     fn obstacle(&self, cx: &Context, probe: &Probe<'_>, head: usize) -> Option<String> {
         let is_chosen = self.terms.duty != Duty::SendIfBegun
-            && (!cx.options.follows || cx.inputs.is_named(&self.journal.path));
+            && (!cx.options.follows || cx.inputs.is_named(&self.ledger.path));
         let is_refused = |kind: &encoding::Kind| {
             cx.options.needs_utf8 || !is_chosen && matches!(kind, encoding::Kind::Packed { .. })
         };
@@ -244,11 +244,11 @@ impl Log {
 
     /// One file is not to hold up the others of a follower, unless that was started with its name.
     fn report_obstacle(&mut self, cx: &mut Context, obstacle: Option<String>) -> Result<(), ErrorKind> {
-        let is_fatal = !cx.options.follows
-            || self.sight.before_start.is_none() && cx.inputs.is_named(&self.journal.path);
+        let is_fatal =
+            !cx.options.follows || self.sight.before_start.is_none() && cx.inputs.is_named(&self.ledger.path);
         match obstacle.clone().filter(|_| obstacle != self.sight.obstacle) {
             Some(why) if is_fatal => return Err(ErrorKind::Unreadable(why)),
-            Some(why) => cx.report(&self.journal.path, EventKind::LeftOut(Reason::Unreadable(why))),
+            Some(why) => cx.report(&self.ledger.path, EventKind::LeftOut(Reason::Unreadable(why))),
             None => {}
         }
         self.sight.obstacle = obstacle;
@@ -256,26 +256,23 @@ impl Log {
     }
 
     /// Leaves out a file such as `a (1).csv`, until it changes and its original lacks some of its lines.
-    fn check_copy(&self, cx: &mut Context, journal: &mut Journal) {
-        let is_unsent =
-            !journal.has_records() && self.reading.is_none() && !cx.inputs.is_named(&journal.path);
-        if let Some(last) = journal
-            .generations
-            .last_mut()
-            .filter(|last| is_unsent && last.has_file && last.sent.mark.len == 0)
-            && crate::names::copy_of(&journal.path).is_some()
+    fn check_copy(&self, cx: &mut Context, ledger: &mut Ledger) {
+        let is_unsent = !ledger.has_records() && self.reading.is_none() && !cx.inputs.is_named(&ledger.path);
+        if let Some(last) =
+            ledger.generations.last_mut().filter(|last| is_unsent && last.has_file && last.sent.mark.len == 0)
+            && crate::names::copy_of(&ledger.path).is_some()
         {
             let was_copy = cx
                 .store
                 .as_ref()
                 .is_some_and(|store| legacy::is_copy(store.legacy(), self.key, last.version));
-            let is_copy = was_copy || original_of(&*cx.disk, &mut cx.listings, &journal.path).is_some();
+            let is_copy = was_copy || original_of(&*cx.disk, &mut cx.listings, &ledger.path).is_some();
             last.state = if is_copy { State::Copy } else { State::Pending };
         }
     }
 
     fn report_doubts(&mut self, cx: &mut Context, files: &[Entry], alignment: &Alignment) {
-        let (log, path) = (&self.journal.path, |file: usize| files[file].path.clone());
+        let (log, path) = (&self.ledger.path, |file: usize| files[file].path.clone());
         let copies: Vec<_> =
             alignment.copies.iter().map(|(copy, original)| (path(*copy), path(*original))).collect();
         if self.sends() {
@@ -287,7 +284,7 @@ impl Log {
             // A run that does not follow adds or reports the strays that it was given, with its backlog.
             let follows = cx.options.follows;
             let is_reported =
-                |stray: &&usize| self.sight.is_journal_whole && (follows || !files[**stray].is_input);
+                |stray: &&usize| self.sight.is_ledger_whole && (follows || !files[**stray].is_input);
             for stray in alignment.strays.iter().filter(is_reported) {
                 cx.report(&path(*stray), EventKind::LeftOut(Reason::Stray(log.clone())));
             }
@@ -295,7 +292,7 @@ impl Log {
                 // A rotation that is watched truncates the log next.
                 let may_be_rotation = self.is_watched(cx.disk.now())
                     && !self
-                        .journal
+                        .ledger
                         .generations
                         .iter()
                         .any(|it| it.path == *copy && it.seen.len == files[*file].stat.size)
@@ -307,6 +304,6 @@ impl Log {
                 }
             }
         }
-        (self.sight.copies, self.sight.is_journal_whole) = (copies, true);
+        (self.sight.copies, self.sight.is_ledger_whole) = (copies, true);
     }
 }

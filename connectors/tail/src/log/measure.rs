@@ -1,10 +1,10 @@
-//! Enters an alignment into a journal, with the lengths and hashes of its files.
+//! Enters an alignment into a ledger, with the lengths and hashes of its files.
 
 use std::path::Path;
 
 use crate::disk::Time;
 use crate::fs::probe::Probe;
-use crate::journal::{Generation, Journal, Location, Position, State};
+use crate::ledger::{Generation, Ledger, Location, Position, State};
 use crate::mark::{self, Ends, MAX_CHECKED, WINDOW};
 use crate::names;
 use crate::options::Options;
@@ -24,14 +24,14 @@ pub(super) struct Gauge<'a> {
 
 impl Gauge<'_> {
     /// Moves the generations to their files, and adds the new ones. Returns the file of each.
-    pub(super) fn apply(&self, journal: &mut Journal, alignment: &Alignment) -> Vec<Option<usize>> {
+    pub(super) fn apply(&self, ledger: &mut Ledger, alignment: &Alignment) -> Vec<Option<usize>> {
         let mut files = alignment.files.clone();
-        for (generation, file) in journal.generations.iter_mut().zip(&files) {
+        for (generation, file) in ledger.generations.iter_mut().zip(&files) {
             generation.has_file = false;
             file.iter().for_each(|file| self.place(generation, *file));
         }
         for file in &alignment.new {
-            let before = journal.generations.iter().rfind(|it| !it.is_blank());
+            let before = ledger.generations.iter().rfind(|it| !it.is_blank());
             let mut new = self.generation(*file, before.map_or(Time::MIN, |it| it.written));
             // An export may have its earlier rows again, also if these were kept.
             let is_replaced =
@@ -40,24 +40,24 @@ impl Gauge<'_> {
             {
                 new.repeats_until = u64::MAX;
             }
-            journal.push(new);
+            ledger.push(new);
             files.push(*file);
         }
         for file in &alignment.strays {
-            journal.push(Generation {
+            ledger.push(Generation {
                 state: State::Stray,
                 is_aside: true,
                 ..self.generation(Some(*file), Time::MIN)
             });
-            journal.generations.rotate_right(1);
+            ledger.generations.rotate_right(1);
             files.insert(0, Some(*file));
         }
         // The log is the newest generation, also after copies were made while it was empty.
-        if let Some(at) = journal.generations.iter().position(Generation::is_head) {
-            let head = &mut journal.generations[at];
+        if let Some(at) = ledger.generations.iter().position(Generation::is_head) {
+            let head = &mut ledger.generations[at];
             head.is_aside = false;
             head.state = if head.state == State::Done { State::Pending } else { head.state };
-            journal.generations[at..].rotate_left(1);
+            ledger.generations[at..].rotate_left(1);
             files[at..].rotate_left(1);
         }
         files
@@ -95,14 +95,14 @@ impl Gauge<'_> {
     }
 
     /// Returns the lines that were sent of the log, if these may have been edited.
-    pub(super) fn measure_all(&self, journal: &mut Journal, files: &[Option<usize>]) -> Option<u64> {
+    pub(super) fn measure_all(&self, ledger: &mut Ledger, files: &[Option<usize>]) -> Option<u64> {
         // Notes name the newest rotated file, with its length.
-        let newest = journal
+        let newest = ledger
             .generations
             .iter()
             .rposition(|it| it.location == Location::Rotated && !it.is_blank() && !it.is_aside);
         let mut edited = None;
-        for (at, (generation, file)) in journal.generations.iter_mut().zip(files).enumerate() {
+        for (at, (generation, file)) in ledger.generations.iter_mut().zip(files).enumerate() {
             let Some(file) = *file else { continue };
             let version = self.probe.snapshot.files[file].version();
             let is_wanted = generation.is_read() || Some(at) == newest;
@@ -115,8 +115,8 @@ impl Gauge<'_> {
                 (generation.version, generation.is_measured) = (version, false);
             }
         }
-        let last = journal.generations.iter().rposition(|it| it.has_file && !it.is_blank()).unwrap_or(0);
-        journal.generations[..last].iter_mut().for_each(|it| it.is_aside |= !it.has_file);
+        let last = ledger.generations.iter().rposition(|it| it.has_file && !it.is_blank()).unwrap_or(0);
+        ledger.generations[..last].iter_mut().for_each(|it| it.is_aside |= !it.has_file);
         edited
     }
 

@@ -1,6 +1,6 @@
 //! One log during a run: it carries out what the planner decides.
 //!
-//! [`look`] brings the journal up to date with the files, and [`answer`] with the channel. [`read`] turns a generation into steps, and [`finish`]
+//! [`look`] brings the ledger up to date with the files, and [`answer`] with the channel. [`read`] turns a generation into steps, and [`finish`]
 //! ends it. [`hold`] keeps unsent files open.
 
 mod answer;
@@ -25,8 +25,8 @@ use crate::fs::content::Content;
 use crate::fs::inputs::Inputs;
 use crate::fs::listing::Listings;
 use crate::fs::snapshot::{Held, Scanner};
-use crate::journal::store::{Saved, Store};
-use crate::journal::{Generation, Journal, Key, Kind, Location, Position, State};
+use crate::ledger::store::{Saved, Store};
+use crate::ledger::{Generation, Key, Kind, Ledger, Location, Position, State};
 use crate::options::Options;
 use crate::plan::schedule::{Action, Schedule};
 use crate::step::Step;
@@ -40,7 +40,7 @@ pub(crate) struct Context {
     pub(crate) listings: Listings,
     /// The logs of this run, by their paths.
     pub(crate) heads: BTreeMap<PathBuf, Key>,
-    /// The logs that are gone and whose journals are only on disk, each with the time of its last line.
+    /// The logs that are gone and whose ledgers are only on disk, each with the time of its last line.
     pub(crate) unloaded: BTreeMap<Key, Time>,
     /// The log of each producer that has a sender.
     pub(crate) senders: BTreeMap<u128, Key>,
@@ -53,10 +53,10 @@ impl Context {
         self.events.push_back(Event { path: path.to_owned(), kind });
     }
 
-    /// Returns true if another command follows a journal's log now.
-    pub(crate) fn is_followed_by_other(&self, journal: &Journal) -> bool {
-        journal.command != self.options.command
-            && self.store.as_ref().and_then(|store| store.follower(journal)).is_some()
+    /// Returns true if another command follows a ledger's log now.
+    pub(crate) fn is_followed_by_other(&self, ledger: &Ledger) -> bool {
+        ledger.command != self.options.command
+            && self.store.as_ref().and_then(|store| store.follower(ledger)).is_some()
     }
 
     fn scanner(&mut self) -> Scanner<'_> {
@@ -64,7 +64,7 @@ impl Context {
     }
 }
 
-/// The part that a journal has in this run.
+/// The part that a ledger has in this run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Duty {
     /// It only tells what another command has sent.
@@ -85,7 +85,7 @@ pub(crate) enum Sender {
     Open,
 }
 
-/// The part of a journal that its file lacks.
+/// The part of a ledger that its file lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Unsaved {
     #[default]
@@ -131,15 +131,15 @@ pub(crate) struct Sight {
     /// A hash of the snapshot, and the serial of its listing.
     signature: u64,
     listing: u64,
-    /// The journal does not fit the files until the next look.
+    /// The ledger does not fit the files until the next look.
     pub(crate) is_stale: bool,
     /// Files have come or gone.
     pub(crate) has_changed: bool,
     /// The snapshot has files that are no generations. Among them are the copies, each with its original.
     pub(crate) has_others: bool,
     pub(crate) copies: Vec<(PathBuf, PathBuf)>,
-    /// The journal has all older files, and not just the two of a note.
-    is_journal_whole: bool,
+    /// The ledger has all older files, and not just the two of a note.
+    is_ledger_whole: bool,
     /// The reason why the file under the log's name is not read.
     obstacle: Option<String>,
     /// Once there was a look: the last generation that a first run leaves out.
@@ -149,7 +149,7 @@ pub(crate) struct Sight {
 #[derive(Default)]
 pub(crate) struct Log {
     pub(crate) key: Key,
-    pub(crate) journal: Journal,
+    pub(crate) ledger: Ledger,
     saved: Option<Saved>,
     saved_at: Time,
     unsaved: Unsaved,
@@ -160,7 +160,7 @@ pub(crate) struct Log {
     pub(crate) sender: Sender,
     /// The producer's records in the channel, once that has answered.
     count: Option<u64>,
-    /// The channel has no note from which a run without the journal could go on.
+    /// The channel has no note from which a run without the ledger could go on.
     needs_note: bool,
     reading: Option<Box<Reading>>,
     /// The serials of the last checkpoint, and of the last one that was acknowledged.
@@ -170,7 +170,7 @@ pub(crate) struct Log {
     /// The last time at which a scan has found more lines than the one before.
     pub(crate) grown_at: Time,
 
-    /// The journal was not used with this channel before.
+    /// The ledger was not used with this channel before.
     pub(crate) is_first_run: bool,
     /// It has had nothing more to read at some moment of its turn.
     pub(crate) has_caught_up: bool,
@@ -182,12 +182,12 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) fn new(key: Key, journal: Journal, saved: Option<Saved>) -> Log {
+    pub(crate) fn new(key: Key, ledger: Ledger, saved: Option<Saved>) -> Log {
         Log {
             key,
-            journal,
+            ledger,
             saved,
-            sight: Sight { is_journal_whole: saved.is_some(), ..Sight::default() },
+            sight: Sight { is_ledger_whole: saved.is_some(), ..Sight::default() },
             ..Log::default()
         }
     }
@@ -200,7 +200,7 @@ impl Log {
 
     /// Returns the path that its records name.
     pub(crate) fn name(&self) -> &Path {
-        self.terms.part_of.as_ref().unwrap_or(&self.journal.path)
+        self.terms.part_of.as_ref().unwrap_or(&self.ledger.path)
     }
 
     pub(crate) fn sends(&self) -> bool {
@@ -211,14 +211,14 @@ impl Log {
         self.count.is_some() && self.sender != Sender::Asked
     }
 
-    /// Returns true if the journal has all that was read.
+    /// Returns true if the ledger has all that was read.
     pub(crate) fn is_settled(&self) -> bool {
         self.issued == self.acknowledged && self.reading.as_ref().is_none_or(|reading| reading.pass.is_none())
     }
 
-    /// Returns true if the channel has records after the journal's position.
+    /// Returns true if the channel has records after the ledger's position.
     pub(crate) fn is_ahead(&self) -> bool {
-        self.count > Some(self.journal.sequence)
+        self.count > Some(self.ledger.sequence)
     }
 
     fn next_action(&self, options: &Options) -> Action {
@@ -230,7 +230,7 @@ impl Log {
             self.sight.time.unwrap_or_default(),
             options.is_complete || self.terms.duty == Duty::SendIfBegun,
         );
-        Schedule { journal: &self.journal, options, now, is_complete, is_ahead: self.is_ahead() }
+        Schedule { ledger: &self.ledger, options, now, is_complete, is_ahead: self.is_ahead() }
     }
 
     pub(crate) fn has_work(&self, options: &Options) -> bool {
@@ -243,16 +243,16 @@ impl Log {
 
     /// Returns true if its newest generation ends with an open record.
     pub(crate) fn has_rest(&self) -> bool {
-        self.journal.generations.last().is_some_and(|last| last.rest().is_some())
+        self.ledger.generations.last().is_some_and(|last| last.rest().is_some())
     }
 
     pub(crate) fn can_be_forgotten(&self) -> bool {
         self.sender == Sender::Closed && (self.terms.duty == Duty::None || self.is_answered())
     }
 
-    /// Returns true if it is a log that has had files, and its saved journal has all that is known of it.
+    /// Returns true if it is a log that has had files, and its saved ledger has all that is known of it.
     pub(crate) fn can_be_unloaded(&self) -> bool {
-        let Journal { kind, generations, .. } = &self.journal;
+        let Ledger { kind, generations, .. } = &self.ledger;
         *kind == Kind::Log && !generations.is_empty() && self.saved.is_some() && !self.has_lost
     }
 
@@ -269,19 +269,19 @@ impl Log {
     }
 
     fn push(&self, cx: &mut Context, step: Step) {
-        cx.steps.push_back((ProducerId(self.journal.producer.unwrap_or_default().to_be_bytes()), step));
+        cx.steps.push_back((ProducerId(self.ledger.producer.unwrap_or_default().to_be_bytes()), step));
     }
 
     pub(crate) fn report_once(&mut self, cx: &mut Context, kind: EventKind) {
         if !self.reported.contains(&std::mem::discriminant(&kind)) {
             self.reported.push(std::mem::discriminant(&kind));
-            cx.report(&self.journal.path, kind);
+            cx.report(&self.ledger.path, kind);
         }
     }
 
     /// Opens the file of a generation. Fails with `NotFound` if that has moved since the last look.
     pub(crate) fn content(&self, cx: &Context, at: usize) -> io::Result<Content> {
-        let it = &self.journal.generations[at];
+        let it = &self.ledger.generations[at];
         let is_its = |held: &&Held| {
             (held.generation, held.stat.id) == (it.number, it.version.id)
                 && (!held.is_copy || it.location == Location::Held)
@@ -306,9 +306,9 @@ impl Log {
         self.unsaved = if is_only_change { Unsaved::Progress(at) } else { Unsaved::All };
     }
 
-    /// Saves the journal, but the progress of a long file only once a second: the channel's note has that too.
+    /// Saves the ledger, but the progress of a long file only once a second: the channel's note has that too.
     pub(crate) fn save_if_due(&mut self, cx: &mut Context) {
-        let is_long = |at: usize| self.journal.generations[at].sent.mark.len > 1 << 16;
+        let is_long = |at: usize| self.ledger.generations[at].sent.mark.len > 1 << 16;
         if !matches!(self.unsaved, Unsaved::Progress(at) if is_long(at) && between(cx.disk.now(), self.saved_at) < SECOND)
         {
             self.save(cx);
@@ -319,37 +319,37 @@ impl Log {
         let Some(store) = cx.store.as_ref().filter(|_| self.sends() && self.has_looked()) else { return };
         let saved = match (std::mem::take(&mut self.unsaved), self.saved) {
             (Unsaved::Nothing, _) => return,
-            (Unsaved::Progress(at), Some(saved)) => store.update(self.key, &self.journal, at, saved),
-            _ => store.save(self.key, &self.journal),
+            (Unsaved::Progress(at), Some(saved)) => store.update(self.key, &self.ledger, at, saved),
+            _ => store.save(self.key, &self.ledger),
         };
         (self.saved, self.saved_at) = (saved.as_ref().ok().copied(), cx.disk.now());
-        // The next run finds that the channel's note is ahead of the journal, and goes by the note.
+        // The next run finds that the channel's note is ahead of the ledger, and goes by the note.
         if let Err(error) = saved {
             self.report_once(cx, EventKind::NotSaved(error));
         }
     }
 
     pub(crate) fn is_reading(&self, at: usize) -> bool {
-        self.journal.current() == Some(at) && (self.reading.is_some() || !self.is_settled())
+        self.ledger.current() == Some(at) && (self.reading.is_some() || !self.is_settled())
     }
 
     /// Has a generation go on where another producer has left it.
     pub(crate) fn jump(&mut self, at: usize, twin: &Generation) {
-        let is_current = self.journal.current() == Some(at);
-        let generation = &mut self.journal.generations[at];
+        let is_current = self.ledger.current() == Some(at);
+        let generation = &mut self.ledger.generations[at];
         generation.read_from(Position { is_adopted: true, ..twin.sent });
         (generation.ahead, generation.repeats_until) = (twin.ahead, twin.repeats_until);
         if is_current {
-            self.journal.sequence = self.count.unwrap_or(self.journal.sequence);
-            self.journal.begin_stretch(at);
+            self.ledger.sequence = self.count.unwrap_or(self.ledger.sequence);
+            self.ledger.begin_stretch(at);
         }
         self.set_changed();
     }
 
     /// Leaves generations to the log that has their files now.
     pub(crate) fn give_up(&mut self, cx: &mut Context, numbers: &[u64]) {
-        for at in numbers.iter().filter_map(|number| self.journal.index(*number)).collect::<Vec<_>>() {
-            let generation = &mut self.journal.generations[at];
+        for at in numbers.iter().filter_map(|number| self.ledger.index(*number)).collect::<Vec<_>>() {
+            let generation = &mut self.ledger.generations[at];
             if !generation.is_in_place() && generation.state.is_followed() {
                 (generation.state, generation.has_file) = (State::Moved, false);
                 self.set_changed();
@@ -363,7 +363,7 @@ impl Log {
     /// Returns true while its last position in such a generation is not known.
     pub(crate) fn is_giving_up(&self) -> bool {
         let is_moved =
-            self.journal.current().is_some_and(|at| self.journal.generations[at].state == State::Moved);
+            self.ledger.current().is_some_and(|at| self.ledger.generations[at].state == State::Moved);
         is_moved && !self.is_settled()
     }
 

@@ -10,8 +10,8 @@ use super::{Context, Log, Progress, Sender};
 use crate::disk::{SECOND, Time, between};
 use crate::event::{ErrorKind, EventKind};
 use crate::fs::reader::{Item, Pass, Reader};
-use crate::journal::note::{Neighbour, Note, Relation};
-use crate::journal::{Ahead, Attempt, End, Location, Position, Rest, State};
+use crate::ledger::note::{Neighbour, Note, Relation};
+use crate::ledger::{Ahead, Attempt, End, Location, Position, Rest, State};
 use crate::mark::hash_of_split;
 use crate::names;
 use crate::plan::schedule::{Action, LINE_TIME};
@@ -46,7 +46,7 @@ impl Log {
             {
                 self.stop_reading(cx);
                 // The file may have been overwritten within one tick of the clock.
-                let head = self.journal.generations.last_mut().filter(|last| last.location == Location::Head);
+                let head = self.ledger.generations.last_mut().filter(|last| last.location == Location::Head);
                 head.into_iter().for_each(|head| head.version.changed = 0);
                 self.sight.is_stale = true;
                 Ok(Progress::Waiting)
@@ -77,7 +77,7 @@ impl Log {
 
     /// Has the reader be in a generation. Returns false while the last stretch is not acknowledged.
     pub(super) fn turn_to(&mut self, cx: &mut Context, at: usize) -> Result<bool, ErrorKind> {
-        let is_current = self.journal.current() == Some(at);
+        let is_current = self.ledger.current() == Some(at);
         if is_current && self.reading.as_ref().is_some_and(|reading| !reading.is_spent) {
             let content = self.content(cx, at)?;
             self.reading.iter_mut().for_each(|reading| reading.reader.content = content.clone());
@@ -88,7 +88,7 @@ impl Log {
         }
         self.reading = None;
         let (content, is_resumed) = (self.content(cx, at)?, is_current && self.is_ahead());
-        let it = &mut self.journal.generations[at];
+        let it = &mut self.ledger.generations[at];
         if !content.has(&it.sent.mark) {
             if content.has(&it.seen) {
                 it.distrust_file();
@@ -109,7 +109,7 @@ impl Log {
             has_jumped |= is_read_again;
         }
         let (table, before) = (reader.table(&cx.options)?, reader.content.before(reader.ends.len, CONTEXT)?);
-        let mut sequence = self.journal.sequence + passed;
+        let mut sequence = self.ledger.sequence + passed;
         if !is_resumed {
             sequence = self.count.unwrap_or(0);
             it.ahead = Ahead::default();
@@ -117,19 +117,17 @@ impl Log {
                 (reader.ends.mark(), reader.line, hash_of_split(&cx.options.split));
             let is_same_stretch = is_current
                 && !has_jumped
-                && self.journal.stretches.last().is_some_and(|last| last.id == it.version.id);
-            self.journal.sequence = sequence;
+                && self.ledger.stretches.last().is_some_and(|last| last.id == it.version.id);
+            self.ledger.sequence = sequence;
             if !is_same_stretch {
-                self.journal.begin_stretch(at);
+                self.ledger.begin_stretch(at);
                 self.set_changed();
             }
         }
         self.save(cx);
 
-        let (it, loss) = (
-            &self.journal.generations[at],
-            self.journal.loss.filter(|loss| Some(loss.sequence) >= self.count),
-        );
+        let (it, loss) =
+            (&self.ledger.generations[at], self.ledger.loss.filter(|loss| Some(loss.sequence) >= self.count));
         let sent_until =
             loss.map_or((it.sent.line > 0).then_some(it.sent.written), |loss| loss.since).map(Timestamp);
         let (log, file) = (self.name().to_owned(), it.path.clone());
@@ -149,13 +147,13 @@ impl Log {
     }
 
     pub(super) fn read(&mut self, cx: &mut Context, at: usize, end: End) -> Result<Progress, ErrorKind> {
-        if cx.options.split == Split::Whole && self.journal.generations[at].sent.mark.len > 0 {
+        if cx.options.split == Split::Whole && self.ledger.generations[at].sent.mark.len > 0 {
             return Err(ErrorKind::Grown);
         }
         let (true, Some(reading)) = (self.turn_to(cx, at)?, &mut self.reading) else {
             return Ok(Progress::Blocked);
         };
-        let (it, reader) = (&self.journal.generations[at], &mut reading.reader);
+        let (it, reader) = (&self.ledger.generations[at], &mut reading.reader);
         let is_at_start = reader.ends.len == 0;
         if let hole @ 1.. = reader.pass_hole(&cx.options, it.seen.len)? {
             cx.report(&it.path, EventKind::Hole(hole));
@@ -177,7 +175,7 @@ impl Log {
 
     fn read_on(&mut self, cx: &mut Context) -> Result<(), ErrorKind> {
         let (Some(at), Some(Reading { reader, pass: Some(pass), .. })) =
-            (self.journal.current(), self.reading.as_deref_mut())
+            (self.ledger.current(), self.reading.as_deref_mut())
         else {
             self.reading = None;
             return Ok(());
@@ -196,7 +194,7 @@ impl Log {
                 }
             }
             Item::End(rest) => {
-                let it = &mut self.journal.generations[at];
+                let it = &mut self.ledger.generations[at];
                 it.attempt = Some(Attempt { len: pass.until.len, end: pass.end, rest });
                 if rest.is_none() && reader.line > 0 && pass.until == it.seen {
                     // Lines that are appended from now on are new.
@@ -214,13 +212,13 @@ impl Log {
             self.checkpoint(cx, true, len);
         }
         let note = self.note(cx, None).filter(|_| cx.options.needs_utf8 && !cx.options.skips_invalid);
-        let is_marked = cx.options.table.is_some() || names::is_json(&self.journal.path);
+        let is_marked = cx.options.table.is_some() || names::is_json(&self.ledger.path);
         let Some(reading) = &mut self.reading else { return };
         let start = note.map(|note| Box::new((note, reading.reader.ends.clone())));
         reading.reader.advance(&chunk, len);
         reading.noted.take_if(|_| len.is_some());
         reading.is_spent = chunk.is_unterminated();
-        let repeats_until = if is_marked { self.journal.generations[at].repeats_until } else { 0 };
+        let repeats_until = if is_marked { self.ledger.generations[at].repeats_until } else { 0 };
         self.push(cx, Step::Records(Records { chunk, repeats_until, start }));
     }
 
@@ -245,9 +243,9 @@ impl Log {
 
     /// Returns the note for the reader's position, without its sequence number.
     fn note(&self, cx: &Context, record_len: Option<u64>) -> Option<Note> {
-        let (at, reader) = (self.journal.current()?, &self.reading.as_ref()?.reader);
-        let (it, mark) = (&self.journal.generations[at], reader.ends.mark());
-        let neighbour = self.journal.neighbour(at).map(|other| match other.relation {
+        let (at, reader) = (self.ledger.current()?, &self.reading.as_ref()?.reader);
+        let (it, mark) = (&self.ledger.generations[at], reader.ends.mark());
+        let neighbour = self.ledger.neighbour(at).map(|other| match other.relation {
             Relation::Joined if mark.len >= it.seen.len => Neighbour { relation: Relation::Newer, ..other },
             _ => other,
         });
@@ -261,7 +259,7 @@ impl Log {
         let seen = if mark.len == 0 { it.seen } else { mark };
         Some(Note {
             sequence: 0,
-            id: self.journal.stretches.last()?.id,
+            id: self.ledger.stretches.last()?.id,
             position,
             seen,
             record_len,
@@ -290,8 +288,7 @@ impl Log {
 
     /// The reader keeps its file open too.
     pub(super) fn drop_unused_reader(&mut self) {
-        if self.is_settled() && self.journal.current().is_none_or(|at| !self.journal.generations[at].has_file)
-        {
+        if self.is_settled() && self.ledger.current().is_none_or(|at| !self.ledger.generations[at].has_file) {
             self.reading = None;
         }
     }
@@ -306,16 +303,16 @@ impl Log {
             return Ok(Progress::Blocked);
         }
         let progress = if is_timed || self.is_note_behind(cx) { Progress::Waiting } else { Progress::Idle };
-        let Some(at) = self.journal.generations.iter().position(|it| it.state == State::Pending) else {
+        let Some(at) = self.ledger.generations.iter().position(|it| it.state == State::Pending) else {
             return Ok(progress);
         };
-        let (is_ahead, it) = (self.is_ahead(), &mut self.journal.generations[at]);
+        let (is_ahead, it) = (self.is_ahead(), &mut self.ledger.generations[at]);
         let is_quiet = between(cx.disk.now(), it.quiet_since) >= LINE_TIME;
         match it.rest() {
             _ if !it.has_file => {
-                let is_gone = it.unsent() > 0 && !cx.disk.exists(&self.journal.path);
+                let is_gone = it.unsent() > 0 && !cx.disk.exists(&self.ledger.path);
                 if is_gone && !std::mem::replace(&mut it.is_reported, true) {
-                    cx.report(&self.journal.path, EventKind::Gone(it.unsent()));
+                    cx.report(&self.ledger.path, EventKind::Gone(it.unsent()));
                     self.set_progress(at);
                 }
             }

@@ -1,4 +1,4 @@
-//! Aligns the files of a snapshot with the generations of a journal, one to one and in order.
+//! Aligns the files of a snapshot with the generations of a ledger, one to one and in order.
 //!
 //! A file can be a generation only if it has its hashes. Among such files the same id wins, then the same time, then the oldest. So rename, gzip,
 //! copytruncate, new times and reused inodes need no rules of their own. A file after the last known one is new.
@@ -10,7 +10,7 @@ use super::copies::{self, Truncation};
 use super::order::{self, By};
 use super::{Role, Scene};
 use crate::disk::{MILLISECOND, MINUTE, SECOND, Time, between, is_since};
-use crate::journal::{Generation, Location, State};
+use crate::ledger::{Generation, Location, State};
 use crate::mark::{Mark, prefixes};
 use crate::names::{Style, name, unpacked};
 
@@ -428,7 +428,7 @@ impl<'a> Aligner<'a> {
         rest.sort_by_key(|file| scene.files[*file].stat.modified);
         for (at, generation) in unmatched {
             let is_it = |file: &usize| {
-                // The log's own copy is here if the journal has older files in a wrong order, as an imported one may.
+                // The log's own copy is here if the ledger has older files in a wrong order, as an imported one may.
                 let is_its_copy = generation.location == Location::Head
                     && generation.state == State::Pending
                     && self.held(generation).is_none()

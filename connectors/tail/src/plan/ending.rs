@@ -5,7 +5,7 @@ use std::path::Path;
 use netchan_formats::Split;
 use netchan_formats::csv::Table;
 
-use crate::journal::{Generation, Location};
+use crate::ledger::{Generation, Location};
 use crate::mark::{Ends, hash};
 use crate::options::Options;
 

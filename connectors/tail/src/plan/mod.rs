@@ -1,4 +1,4 @@
-//! The planner: pure functions of a journal, a snapshot and the time.
+//! The planner: pure functions of a ledger, a snapshot and the time.
 //!
 //! [`align`] finds the file of each generation, with the [`order`] of rotated files and the rules for [`copies`]. [`schedule`] chooses the next
 //! thing to read, and [`ending`] says what it means that a generation is over.
@@ -12,7 +12,7 @@ pub(crate) mod schedule;
 use std::path::PathBuf;
 
 use crate::disk::{Stat, Time};
-use crate::journal::{Generation, Location, Version};
+use crate::ledger::{Generation, Location, Version};
 use crate::mark::{Checksum, Mark};
 use crate::names::Rotation;
 

@@ -3,7 +3,7 @@
 use netchan_formats::Split;
 
 use crate::disk::{MILLISECOND, MINUTE, SECOND, Time, between};
-use crate::journal::{End, Generation, Journal, Kind, Location, Obstacle, Rest, State};
+use crate::ledger::{End, Generation, Kind, Ledger, Location, Obstacle, Rest, State};
 use crate::options::Options;
 
 /// The time for which a new file must have had content before the old one is left: other writers may still have that open.
@@ -28,7 +28,7 @@ pub(crate) enum Action {
 
 #[derive(Clone, Copy)]
 pub(crate) struct Schedule<'a> {
-    pub(crate) journal: &'a Journal,
+    pub(crate) ledger: &'a Ledger,
     pub(crate) options: &'a Options,
     /// The time of the last scan.
     pub(crate) now: Time,
@@ -40,9 +40,8 @@ pub(crate) struct Schedule<'a> {
 
 impl Schedule<'_> {
     pub(crate) fn next(&self) -> Action {
-        let generations = &self.journal.generations;
-        if let Some(at) =
-            self.journal.current().filter(|at| self.is_ahead && self.has_more(*at, End::Nothing))
+        let generations = &self.ledger.generations;
+        if let Some(at) = self.ledger.current().filter(|at| self.is_ahead && self.has_more(*at, End::Nothing))
         {
             return Action::Read(at, End::Nothing);
         }
@@ -62,7 +61,7 @@ impl Schedule<'_> {
 
     /// Returns true if no further record is due, now or later, unless the files change.
     pub(crate) fn is_exhausted(&self) -> bool {
-        let unfinished = self.journal.generations.iter().skip_while(|it| it.state != State::Pending);
+        let unfinished = self.ledger.generations.iter().skip_while(|it| it.state != State::Pending);
         match self.next() {
             Action::Read(..) | Action::Finish(..) => false,
             // For the open line of the newest file, time brings only a notice.
@@ -77,7 +76,7 @@ impl Schedule<'_> {
 
     /// Returns true if reading a generation may give records.
     fn has_more(&self, at: usize, end: End) -> bool {
-        let it = &self.journal.generations[at];
+        let it = &self.ledger.generations[at];
         let is_readable = it
             .obstacle
             .as_ref()
@@ -91,7 +90,7 @@ impl Schedule<'_> {
 
     /// Decides about the oldest unfinished generation.
     fn pending(&self, at: usize) -> Action {
-        let (generations, follows) = (&self.journal.generations, self.options.follows);
+        let (generations, follows) = (&self.ledger.generations, self.options.follows);
         let (it, mut later) = (&generations[at], at + 1..generations.len());
         let next = later.clone().find(|next| !generations[*next].is_blank());
         let end = if next.is_some() || it.obstacle.is_some() { End::Nothing } else { self.end(it) };
@@ -104,7 +103,7 @@ impl Schedule<'_> {
         if !it.has_file {
             // An export is empty for a moment while it is written anew.
             let next =
-                next.or(later.next().filter(|_| !follows || !self.options.is_export(&self.journal.path)));
+                next.or(later.next().filter(|_| !follows || !self.options.is_export(&self.ledger.path)));
             return if next.is_some() { Action::Finish(at, next) } else { Action::Idle };
         }
         let has_open_line = it.rest().is_some_and(|rest| rest != Rest::NextRecord);
@@ -132,12 +131,12 @@ impl Schedule<'_> {
         let pause = match it.rest() {
             _ if !options.follows => 0,
             // A program that takes an export away holds it to be complete.
-            _ if it.location != Location::Head && options.is_export(&self.journal.path) => REOPEN_TIME,
+            _ if it.location != Location::Head && options.is_export(&self.ledger.path) => REOPEN_TIME,
             Some(Rest::Delimiter | Rest::NextRecord) => LINE_TIME,
             Some(Rest::Quote) | None => QUOTE_TIME,
         };
         // The cut-off line of an old rotation would end the run if it is invalid.
-        let is_old_rotation = self.journal.kind == Kind::Added
+        let is_old_rotation = self.ledger.kind == Kind::Added
             && (quiet >= LINE_TIME || it.version.size != it.seen.len)
             && (options.skips_invalid || !options.needs_utf8);
         match quiet {

@@ -52,7 +52,7 @@ pub(super) struct Files {
     names: BTreeMap<PathBuf, usize>,
     directory: u64,
     renamed_at: Time,
-    /// The journals, each with the length that was synced.
+    /// The ledgers, each with the length that was synced.
     pub(super) state: BTreeMap<PathBuf, (Vec<u8>, usize)>,
 }
 
@@ -136,8 +136,8 @@ impl Files {
         self.inodes.iter().map(|it| it.open).sum()
     }
 
-    /// Cuts each journal somewhere after its synced part, as a power failure does.
-    pub(super) fn cut_journals(&mut self) {
+    /// Cuts each ledger somewhere after its synced part, as a power failure does.
+    pub(super) fn cut_ledgers(&mut self) {
         self.state
             .values_mut()
             .for_each(|(bytes, synced)| bytes.truncate(self.random.usize(*synced..=bytes.len())));

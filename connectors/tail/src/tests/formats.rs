@@ -1,4 +1,4 @@
-//! Producer ids, notes and journals as they are stored.
+//! Producer ids, notes and ledgers as they are stored.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -12,9 +12,9 @@ use netchan_proto::limits::MAX_NOTE;
 
 use super::world::World;
 use crate::disk::RealDisk;
-use crate::journal::Journal;
-use crate::journal::note::Note;
-use crate::journal::store::{Store, decode, encode};
+use crate::ledger::Ledger;
+use crate::ledger::note::Note;
+use crate::ledger::store::{Store, decode, encode};
 use crate::{Identity, Options};
 
 /// NC-FIL-001
@@ -64,7 +64,7 @@ const SCRIPT: &str = "L.1 + old,; L + 1,; send; rotate; L + 2,; send; L + 3,; se
 
 /// NC-FIL-006
 #[test]
-fn a_journal_that_is_cut_off_anywhere_loses_and_repeats_no_line() {
+fn a_ledger_that_is_cut_off_anywhere_loses_and_repeats_no_line() {
     for len in (0..5000).step_by(97) {
         let mut world = World::new(0, "app.log");
         world.play(SCRIPT);
@@ -76,7 +76,7 @@ fn a_journal_that_is_cut_off_anywhere_loses_and_repeats_no_line() {
 
 /// The sample was written by [`SCRIPT`] when the format was new. It must not be made again.
 #[test]
-fn a_journal_of_the_first_format_still_tells_what_a_restored_channel_lacks() {
+fn a_ledger_of_the_first_format_still_tells_what_a_restored_channel_lacks() {
     let mut world = World::new(0, "app.log");
     world.play(SCRIPT);
     let sample = include_bytes!("journal1");
@@ -89,23 +89,23 @@ fn a_journal_of_the_first_format_still_tells_what_a_restored_channel_lacks() {
 
 #[test]
 fn a_path_need_not_be_utf_8() {
-    let journal = Journal { path: OsStr::from_bytes(b"/logs/\xe9\n.log").into(), ..Journal::default() };
-    assert_eq!(decode(&encode(&journal).unwrap()).unwrap().0, journal);
+    let ledger = Ledger { path: OsStr::from_bytes(b"/logs/\xe9\n.log").into(), ..Ledger::default() };
+    assert_eq!(decode(&encode(&ledger).unwrap()).unwrap().0, ledger);
 }
 
 #[test]
-fn an_unfinished_journal_is_not_read_and_is_removed_after_an_hour() {
+fn an_unfinished_ledger_is_not_read_and_is_removed_after_an_hour() {
     let root = tempfile::tempdir().unwrap();
     let mut options = Options::new(ChannelName::new("x").unwrap(), [root.path().join("app.log")]);
     options.state_dir = Some(root.path().into());
     let store = Store::new(Arc::new(RealDisk), &options).unwrap();
-    store.save(1, &Journal::default()).unwrap();
+    store.save(1, &Ledger::default()).unwrap();
     let first_in = |dir: &Path| fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
-    let journal = first_in(&first_in(&root.path().join("journals")));
+    let ledger = first_in(&first_in(&root.path().join("journals")));
     let files = [("new7", 59), ("new8", 61), ("since", 61)].map(|(extension, minutes)| {
         let (file, time) =
-            (journal.with_extension(extension), SystemTime::now() - Duration::from_secs(60 * minutes));
-        fs::copy(&journal, &file).unwrap();
+            (ledger.with_extension(extension), SystemTime::now() - Duration::from_secs(60 * minutes));
+        fs::copy(&ledger, &file).unwrap();
         File::open(&file).unwrap().set_modified(time).unwrap();
         file
     });

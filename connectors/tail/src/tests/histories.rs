@@ -45,7 +45,7 @@ struct Setup {
     kept: Option<usize>,
     has_late_lines: bool,
     is_multiline: bool,
-    loses_journals: bool,
+    loses_ledgers: bool,
     input: &'static str,
 }
 
@@ -81,8 +81,8 @@ impl Setup {
             kept: (random.u8(..4) == 0 && extra != 0).then(|| random.usize(1..4)),
             has_late_lines: is_unique && extra == 0,
             is_multiline: is_unique && extra == 1,
-            // In a directory, `app.1.log` is a log of its own if neither its log nor a journal is there.
-            loses_journals: is_unique
+            // In a directory, `app.1.log` is a log of its own if neither its log nor a ledger is there.
+            loses_ledgers: is_unique
                 && extra == 2
                 && (input == LOG || matches!(naming, Naming::Falling | Naming::Rising)),
             input,
@@ -181,7 +181,7 @@ impl History {
             return;
         }
         self.append(&name(0), &bytes);
-        if self.setup.text == Text::Unique && !self.setup.loses_journals && self.world.random.u8(..8) == 0 {
+        if self.setup.text == Text::Unique && !self.setup.loses_ledgers && self.world.random.u8(..8) == 0 {
             self.written.push(format!("{} dropped", self.written.len()));
             self.dropped.extend(self.written.last().cloned());
             self.queue(Change::Append(LOG.into(), format!("{}\n", self.written.last().unwrap()).into()));
@@ -264,8 +264,8 @@ impl History {
             (7..10, _) => {
                 self.world.kill();
                 if count == 0 {
-                    self.world.disk.files().cut_journals();
-                } else if count == 1 && self.setup.loses_journals {
+                    self.world.disk.files().cut_ledgers();
+                } else if count == 1 && self.setup.loses_ledgers {
                     self.world.disk.files().state.clear();
                 }
                 "kill"
@@ -324,8 +324,8 @@ impl History {
         }
         it.write(LOG, 1);
         it.race();
-        // Without its journal, a follower needs the channel's first note.
-        if setup.loses_journals {
+        // Without its ledger, a follower needs the channel's first note.
+        if setup.loses_ledgers {
             it.world.send()
         } else {
             it.world.start()

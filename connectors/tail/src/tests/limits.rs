@@ -1,4 +1,4 @@
-//! The bounds on senders, open files, scans and journals.
+//! The bounds on senders, open files, scans and ledgers.
 
 use netchan_proto::limits::MAX_PRODUCERS;
 
@@ -6,8 +6,8 @@ use super::disk::Change;
 use super::world::World;
 use crate::EventKind;
 use crate::disk::{MILLISECOND, SECOND};
-use crate::journal::MAX_PAST;
-use crate::journal::store::{MAX_UNUSED, decode};
+use crate::ledger::MAX_PAST;
+use crate::ledger::store::{MAX_UNUSED, decode};
 
 pub(super) fn with_files(count: usize) -> World {
     let mut world = World::new(0, "");
@@ -59,7 +59,7 @@ fn a_restored_channel_gets_the_lines_of_all_resting_files_again() {
 
 #[test]
 #[ignore = "slow"]
-fn files_go_on_whose_producers_the_channel_has_forgotten_and_old_journals_are_removed() {
+fn files_go_on_whose_producers_the_channel_has_forgotten_and_old_ledgers_are_removed() {
     let count = MAX_PRODUCERS + 300;
     let mut world = with_files(count);
     world.kill();
@@ -123,16 +123,16 @@ fn an_export_above_16_mib_is_not_copied_and_its_loss_is_reported() {
 }
 
 #[test]
-fn a_journal_forgets_its_oldest_generations_and_stretches() {
+fn a_ledger_forgets_its_oldest_generations_and_stretches() {
     let mut world = World::new(0, "app.log");
     world.play("L + 1,; send");
-    let (mut journal, _) = decode(&world.disk.files().state.values().next().unwrap().0).unwrap();
-    journal.generations[0].state = crate::journal::State::Done;
+    let (mut ledger, _) = decode(&world.disk.files().state.values().next().unwrap().0).unwrap();
+    ledger.generations[0].state = crate::ledger::State::Done;
     for number in 0..MAX_PAST as u64 {
-        let at = journal.push(crate::journal::Generation { number, ..journal.generations[0].clone() });
-        journal.begin_stretch(at);
+        let at = ledger.push(crate::ledger::Generation { number, ..ledger.generations[0].clone() });
+        ledger.begin_stretch(at);
     }
-    journal.prune();
-    assert_eq!((journal.generations.len(), journal.generations[0].number), (MAX_PAST, 0));
-    assert_eq!((journal.stretches.len(), journal.stretches[0].generation), (MAX_PAST, 0));
+    ledger.prune();
+    assert_eq!((ledger.generations.len(), ledger.generations[0].number), (MAX_PAST, 0));
+    assert_eq!((ledger.stretches.len(), ledger.stretches[0].generation), (MAX_PAST, 0));
 }

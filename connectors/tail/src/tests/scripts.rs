@@ -6,15 +6,15 @@ use sha2::{Digest, Sha256};
 use super::disk::{Change, gzip, path};
 use super::world::World;
 use crate::disk::SECOND;
-use crate::journal::Position;
-use crate::journal::note::Note;
+use crate::ledger::Position;
+use crate::ledger::note::Note;
 use crate::mark::hash_of_split;
 use crate::{EventKind, Identity, Reason};
 
 impl World {
     /// Runs commands that are separated by `;`. A comma in a text stands for a newline, and `L` for `app.log`.
     ///
-    /// `rotate` and `truncate` are logrotate's two ways, `send` lets a follower catch up, and `forget` kills it and deletes its journals.
+    /// `rotate` and `truncate` are logrotate's two ways, `send` lets a follower catch up, and `forget` kills it and deletes its ledgers.
     pub(super) fn play(&mut self, script: &str) {
         for command in script.replace('L', "app.log").replace(',', "\n").split(';') {
             let get = |name: &str| self.disk.files().get(name).unwrap();
@@ -96,7 +96,7 @@ fn a_first_run_begins_with_the_log_as_it_was_at_the_start() {
 
 /// NC-FIL-005
 #[test]
-fn a_follower_without_its_journal_goes_on_from_the_note() {
+fn a_follower_without_its_ledger_goes_on_from_the_note() {
     assert_sends(
         "app.log",
         [
@@ -274,7 +274,7 @@ fn a_power_failure_leaves_the_log_with_all_that_was_sent() {
         world.kill();
         world.disk.files().drain();
         world.disk.files().cut_logs();
-        world.disk.files().cut_journals();
+        world.disk.files().cut_ledgers();
         world.play("L + 4,5,; send");
         let (log, _) = world.disk.files().get("app.log").unwrap();
         assert_eq!(world.lines(), String::from_utf8(log).unwrap().lines().collect::<Vec<_>>());

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc;
 
 use netchan_proto::Instant;
-use netchan_proto::bucket::{Change, Extent, FileName, Journal, Object, Stage};
+use netchan_proto::bucket::{Chain, Change, Extent, FileName, Object, Stage};
 use netchan_store::bucket::{BucketMode, BucketRole};
 
 use super::*;
@@ -19,7 +19,7 @@ fn ask(bucket: &Memory, request: Request) -> Reply {
 }
 
 /// Appends a byte to a segment: in the entry itself, and every other time in a data object.
-fn upload(owner: &mut Journal, bucket: &Memory, now: Instant) {
+fn upload(owner: &mut Chain, bucket: &Memory, now: Instant) {
     let (file, data) = (FileName::parse("state/00000000000000000000.log").unwrap(), Bytes::from_static(b"x"));
     let (pos, number) = (owner.manifest().len_of(file), owner.manifest().number + 1);
     let append = |object| {
@@ -45,7 +45,7 @@ fn upload(owner: &mut Journal, bucket: &Memory, now: Instant) {
 #[test]
 fn a_far_follower_keeps_up_with_fifty_entries_a_second_and_tells_its_lag() {
     let (bucket, mut now) = (Memory::default(), Instant(0));
-    let mut owner = Journal::new(Some([1; 16]), now);
+    let mut owner = Chain::new(Some([1; 16]), now);
     let (disk, options) = (Arc::new(SimDisk::new(1)), bucket.options().mode(BucketMode::Safe));
     let (follower, mut engine) = Replica::simulate(disk, &options, [2; 16], Box::new(|| ()), now).unwrap();
     let (mut replies, death) = (VecDeque::<(Instant, _, _)>::new(), now.plus(Duration::from_secs(300)));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Journal, Purpose, bytes, numbers, objects};
+use super::{Chain, Purpose, bytes, numbers, objects};
 use crate::bucket::cleanup::Garbage;
 use crate::bucket::history::Search;
 use crate::bucket::{BucketError, Manifest, Object, Reply, Request};
@@ -43,7 +43,7 @@ pub(super) struct Cleaner {
     pub(super) missing: Option<Object>,
 }
 
-impl Journal {
+impl Chain {
     /// The number of entries after the newest checkpoint.
     #[must_use]
     pub fn entries_since_checkpoint(&self) -> u64 {

@@ -1,4 +1,4 @@
-//! Reads the journal: from a checkpoint to the newest entry, or to the last one before a time.
+//! Reads the chain: from a checkpoint to the newest entry, or to the last one before a time.
 //!
 //! A follower asks for entries that may not exist yet, and for more of them while it finds some. It thus keeps up with a busy owner from afar. Such an
 //! entry may have been created by the time that it is found absent, but then a claim finds its number taken.
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{Event, Journal, Purpose, Stage, bytes, entry_with_hash, newest, numbers};
+use super::{Chain, Event, Purpose, Stage, bytes, entry_with_hash, newest, numbers};
 use crate::bucket::cleanup::Garbage;
 use crate::bucket::history::{Search, Stamp};
 use crate::bucket::{BucketError, Change, Entry, EntryKind, Manifest, Object, Reply, Request};
@@ -47,7 +47,7 @@ pub(super) enum Reading {
 
 #[derive(Debug, Default)]
 pub(super) struct Reader {
-    /// `None` for a node that follows the journal.
+    /// `None` for a node that follows the chain.
     wanted: Option<Wanted>,
     /// The newest entry that is known to exist, and the newest that was asked for.
     listed: u64,
@@ -87,7 +87,7 @@ impl Reader {
     }
 }
 
-impl Journal {
+impl Chain {
     /// Reads the entries that are new since it was caught up.
     pub fn read(&mut self, now: Instant) {
         self.enter(Stage::Reading, now);

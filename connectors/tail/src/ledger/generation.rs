@@ -60,7 +60,7 @@ pub(crate) struct Position {
     pub(crate) written: Time,
     /// The hash of the way of splitting.
     pub(crate) split: u64,
-    /// The producer of another journal has sent the last lines before it.
+    /// The producer of another ledger has sent the last lines before it.
     pub(crate) is_adopted: bool,
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct Attempt {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Generation {
-    /// Unique within the journal.
+    /// Unique within the ledger.
     pub(crate) number: u64,
     pub(crate) state: State,
     pub(crate) location: Location,

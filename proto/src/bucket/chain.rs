@@ -1,4 +1,4 @@
-//! One node's side of the protocol: reads the journal, claims it, appends to it, and cleans up.
+//! One node's side of the protocol: reads the chain, claims it, appends to it, and cleans up.
 //!
 //! ```text
 //! Reading <-> CaughtUp -> Claiming -> Idle <-> Appending -> Ended (replaced)
@@ -30,16 +30,16 @@ use super::requests::{Reply, Request, RequestId, Requests};
 use super::status::{BucketError, BucketStatus};
 use crate::types::{Instant, Timestamp};
 
-/// The state of a [`Journal`].
+/// The state of a [`Chain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// It reads entries, and the manifest changes.
     Reading,
-    /// It found no further entry, and waits for [`read`](Journal::read) or [`claim`](Journal::claim).
+    /// It found no further entry, and waits for [`read`](Chain::read) or [`claim`](Chain::claim).
     CaughtUp,
     /// Its claim is on its way, or is being checked.
     Claiming,
-    /// It is the owner as far as it knows, and waits for [`append`](Journal::append).
+    /// It is the owner as far as it knows, and waits for [`append`](Chain::append).
     Idle,
     /// An entry is on its way.
     Appending,
@@ -47,7 +47,7 @@ pub enum Stage {
     Ended,
 }
 
-/// A notice from a [`Journal`] to its caller.
+/// A notice from a [`Chain`] to its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The manifest is that of the newest entry.
@@ -58,7 +58,7 @@ pub enum Event {
     Appended,
     /// The bucket has the data object with this number.
     Stored(u64),
-    /// The bytes of a [`fetch`](Journal::fetch); `None` if the object does not exist.
+    /// The bytes of a [`fetch`](Chain::fetch); `None` if the object does not exist.
     Fetched(RequestId, Option<Bytes>),
     /// Nothing follows.
     Failed(BucketError),
@@ -79,9 +79,9 @@ enum Purpose {
     Fetch,
 }
 
-/// The journal in a bucket, as one node sees it. The caller sends its requests, passes in the replies, and handles its events.
+/// The chain in a bucket, as one node sees it. The caller sends its requests, passes in the replies, and handles its events.
 #[derive(Debug)]
-pub struct Journal {
+pub struct Chain {
     writer: [u8; 16],
     stage: Stage,
     /// The start of the stage.
@@ -99,26 +99,26 @@ pub struct Journal {
     cleaner: Cleaner,
 }
 
-impl Journal {
+impl Chain {
     /// Begins to read a bucket. A node that may claim it passes a random `writer`, and first tests the server.
     #[must_use]
-    pub fn new(writer: Option<[u8; 16]>, now: Instant) -> Journal {
-        let Some(writer) = writer else { return Journal::restoring(Wanted::default(), now) };
-        let mut journal = Journal::empty(writer, None, now);
-        journal.probe(false, now);
-        journal
+    pub fn new(writer: Option<[u8; 16]>, now: Instant) -> Chain {
+        let Some(writer) = writer else { return Chain::restoring(Wanted::default(), now) };
+        let mut chain = Chain::empty(writer, None, now);
+        chain.probe(false, now);
+        chain
     }
 
     /// Begins to read one state of a bucket. It does not go on to entries that are created meanwhile.
     #[must_use]
-    pub fn restoring(wanted: Wanted, now: Instant) -> Journal {
-        let mut journal = Journal::empty([0; 16], Some(wanted), now);
-        journal.reload(now);
-        journal
+    pub fn restoring(wanted: Wanted, now: Instant) -> Chain {
+        let mut chain = Chain::empty([0; 16], Some(wanted), now);
+        chain.reload(now);
+        chain
     }
 
-    fn empty(writer: [u8; 16], wanted: Option<Wanted>, now: Instant) -> Journal {
-        Journal {
+    fn empty(writer: [u8; 16], wanted: Option<Wanted>, now: Instant) -> Chain {
+        Chain {
             writer,
             stage: Stage::Reading,
             since: now,
@@ -204,11 +204,11 @@ impl Journal {
         self.requests.count(status);
     }
 
-    /// Tries to become the owner of the journal with this identity, when it is caught up.
-    pub fn claim(&mut self, journal: [u8; 16], takeover: Option<Duration>, now: Instant) {
+    /// Tries to become the owner of the chain with this identity, when it is caught up.
+    pub fn claim(&mut self, chain: [u8; 16], takeover: Option<Duration>, now: Instant) {
         debug_assert_eq!(self.stage, Stage::CaughtUp);
         self.enter(Stage::Claiming, now);
-        self.create(Entry { journal, ..self.next(EntryKind::Claim, takeover) }, now);
+        self.create(Entry { chain, ..self.next(EntryKind::Claim, takeover) }, now);
     }
 
     /// Appends an entry, when it is idle. The data objects that it names must be stored.
@@ -336,10 +336,10 @@ impl Journal {
     }
 
     fn next(&self, kind: EntryKind, takeover: Option<Duration>) -> Entry {
-        let Manifest { number, journal, hash, .. } = self.manifest;
+        let Manifest { number, chain, hash, .. } = self.manifest;
         Entry {
             number: number + 1,
-            journal,
+            chain,
             writer: self.writer,
             previous: hash,
             kind,

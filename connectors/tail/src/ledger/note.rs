@@ -17,7 +17,7 @@ pub(crate) struct Note {
     pub(crate) neighbour: Option<Neighbour>,
 }
 
-/// A position in another generation, for a run that has no journal.
+/// A position in another generation, for a run that has no ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbour {
     pub(crate) relation: Relation,

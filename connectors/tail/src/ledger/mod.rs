@@ -1,7 +1,7 @@
-//! The journal of a log: its generations, and the sequence number at which each stretch of one begins.
+//! The ledger of a log: its generations, and the sequence number at which each stretch of one begins.
 //!
-//! The journal is synced before the first record of a stretch, and a stretch begins only when the last one is acknowledged. The channel's count of
-//! records then says exactly what was sent, after a kill as after a restore: see [`Journal::reconcile`].
+//! The ledger is synced before the first record of a stretch, and a stretch begins only when the last one is acknowledged. The channel's count of
+//! records then says exactly what was sent, after a kill as after a restore: see [`Ledger::reconcile`].
 
 mod generation;
 pub(crate) mod legacy;
@@ -19,10 +19,10 @@ pub(crate) use self::generation::{
 use self::note::{Neighbour, Note, Relation};
 use crate::disk::Time;
 
-/// Generations without a file, and stretches, that a journal keeps. The oldest are forgotten.
+/// Generations without a file, and stretches, that a ledger keeps. The oldest are forgotten.
 pub(crate) const MAX_PAST: usize = 512;
 
-/// The name of a journal.
+/// The name of a ledger.
 pub(crate) type Key = u128;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,10 +45,10 @@ pub(crate) struct Stretch {
     pub(crate) start: Position,
 }
 
-/// The generation `theirs` of another journal has the same bytes as `ours`.
+/// The generation `theirs` of another ledger has the same bytes as `ours`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Twin {
-    pub(crate) journal: Key,
+    pub(crate) ledger: Key,
     pub(crate) theirs: u64,
     pub(crate) ours: u64,
 }
@@ -61,7 +61,7 @@ pub(crate) struct Loss {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Journal {
+pub(crate) struct Ledger {
     pub(crate) kind: Kind,
     #[serde(with = "path")]
     pub(crate) path: PathBuf,
@@ -90,18 +90,18 @@ pub(crate) struct Journal {
     pub(crate) twins: Vec<Twin>,
 }
 
-/// The relation of the channel's note to the journal.
+/// The relation of the channel's note to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Agreement {
-    /// The journal has the later position.
-    Journal,
+    /// The ledger has the later position.
+    Ledger,
     /// The note lies in the last stretch, which has its position now.
     Note,
-    /// The note comes from a run that this journal does not know of.
+    /// The note comes from a run that this ledger does not know of.
     Foreign,
 }
 
-impl Journal {
+impl Ledger {
     pub(crate) fn index(&self, number: u64) -> Option<usize> {
         self.generations.iter().rposition(|it| it.number == number)
     }
@@ -111,7 +111,7 @@ impl Journal {
         self.index(self.stretches.last()?.generation)
     }
 
-    /// Returns true if the channel has records from this journal.
+    /// Returns true if the channel has records from this ledger.
     pub(crate) fn has_records(&self) -> bool {
         self.sequence > 0 || self.round > 0
     }
@@ -153,17 +153,17 @@ impl Journal {
         self.generations.extract_if(.., |it| is_past(it)).take(excess).for_each(drop);
     }
 
-    /// Brings the journal to the last position that a channel with `count` records and this note vouches for. Unless the note is
+    /// Brings the ledger to the last position that a channel with `count` records and this note vouches for. Unless the note is
     /// foreign, `count - self.sequence` records after that position are in the channel too.
     pub(crate) fn reconcile(&mut self, count: u64, note: Option<&Note>) -> Agreement {
         self.cut_back(count);
-        let Some(note) = note else { return Agreement::Journal };
+        let Some(note) = note else { return Agreement::Ledger };
         if self.sequence > count || self.channel.is_none() {
             return Agreement::Foreign;
         }
         let otherwise = match count > self.sequence && note.sequence >= self.sequence {
             true => Agreement::Foreign,
-            false => Agreement::Journal,
+            false => Agreement::Ledger,
         };
         // Before the first record of a stretch, the note may still be that of the last one.
         let stretch = self.stretches.last().filter(|it| it.id == note.id && count > it.sequence);
@@ -177,8 +177,8 @@ impl Journal {
             (*sent, self.sequence) = (noted, note.sequence);
             return Agreement::Note;
         }
-        // Only invalid lines lie between the note and the journal's position.
-        if records == 0 && noted.written <= sent.written { Agreement::Journal } else { otherwise }
+        // Only invalid lines lie between the note and the ledger's position.
+        if records == 0 && noted.written <= sent.written { Agreement::Ledger } else { otherwise }
     }
 
     /// Undoes the stretches of which the channel lacks records.

@@ -1,4 +1,4 @@
-//! Reads the state that the releases before journals have saved. Its files stay in place, and a journal takes precedence over them.
+//! Reads the state that the releases before ledgers have saved. Its files stay in place, and a ledger takes precedence over them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use netchan_proto::Timestamp;
 
 use super::note::Note;
-use super::{Generation, Journal, Key, Kind, Location, Loss, Position, State, Version};
+use super::{Generation, Key, Kind, Ledger, Location, Loss, Position, State, Version};
 use crate::disk::Disk;
 use crate::mark::Checksum;
 
@@ -36,33 +36,32 @@ fn read_lists(disk: &dyn Disk, root: &Path) -> impl Iterator<Item = (String, Vec
         .filter_map(|name| disk.read(&root.join(&name)).ok().map(|bytes| (name, bytes)))
 }
 
-/// Returns a journal for each list of sent files. The lists do not tell the names of their channels.
-pub(super) fn lists(folder: Folder<'_>) -> impl Iterator<Item = (Key, Journal)> {
+/// Returns a ledger for each list of sent files. The lists do not tell the names of their channels.
+pub(super) fn lists(folder: Folder<'_>) -> impl Iterator<Item = (Key, Ledger)> {
     read_lists(folder.disk, folder.root).filter_map(move |(name, bytes)| {
-        let (key, mut journal) =
-            (Key::from_str_radix(name.split('.').next()?, 16).ok()?, parse_list(&bytes)?);
-        if journal.kind == Kind::Once {
-            return Some((!key, journal));
+        let (key, mut ledger) = (Key::from_str_radix(name.split('.').next()?, 16).ok()?, parse_list(&bytes)?);
+        if ledger.kind == Kind::Once {
+            return Some((!key, ledger));
         }
-        journal.command =
+        ledger.command =
             text(folder, key, "follower").and_then(|text| Some(text.split_once(' ')?.0.to_owned()));
         let rules = folder.disk.read(&path(folder, key, "rejected")).ok();
-        journal.rules = rules.and_then(|hash| Some(u64::from_be_bytes(*hash.first_chunk()?)));
-        if journal.rules.is_some() && !journal.has_records() {
-            journal.stretches.first_mut()?.start = Position::default();
+        ledger.rules = rules.and_then(|hash| Some(u64::from_be_bytes(*hash.first_chunk()?)));
+        if ledger.rules.is_some() && !ledger.has_records() {
+            ledger.stretches.first_mut()?.start = Position::default();
         }
         // The place on this machine may be ahead of the list.
-        let sequence = place(folder, key).map_or(0, |note| note.sequence).max(journal.sequence);
+        let sequence = place(folder, key).map_or(0, |note| note.sequence).max(ledger.sequence);
         let since = |text: String| Timestamp::from_rfc3339(&text).map(|time| time.0);
-        journal.loss = text(folder, key, "loss").map(|text| Loss { sequence, since: since(text) });
-        journal.generations.last_mut()?.repeats_until =
+        ledger.loss = text(folder, key, "loss").map(|text| Loss { sequence, since: since(text) });
+        ledger.generations.last_mut()?.repeats_until =
             text(folder, key, "repeats").and_then(|lines| lines.parse().ok()).unwrap_or(0);
-        Some((key, journal))
+        Some((key, ledger))
     })
 }
 
 /// A list has a header, the log's path, and a line for each file and gap. A NUL byte ends each of the three.
-pub(crate) fn parse_list(bytes: &[u8]) -> Option<Journal> {
+pub(crate) fn parse_list(bytes: &[u8]) -> Option<Ledger> {
     let [header, path, lines, b""] = bytes.split(|byte| *byte == 0).collect::<Vec<_>>()[..] else {
         return None;
     };
@@ -71,28 +70,28 @@ pub(crate) fn parse_list(bytes: &[u8]) -> Option<Journal> {
     else {
         return None;
     };
-    let mut journal = Journal {
+    let mut ledger = Ledger {
         kind: if crc.is_empty() { Kind::Log } else { Kind::Once },
         path: OsStr::from_bytes(path).into(),
         channel: Some(u128::from_str_radix(channel, 16).ok()?),
         producer: u128::from_str_radix(producer, 16).ok().filter(|id| *id != 0),
-        ..Journal::default()
+        ..Ledger::default()
     };
     let (mut last, mut gaps) = (None, Vec::new());
     for line in str::from_utf8(lines).ok()?.lines() {
         match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
             ["file", _, rows, note] => {
                 let (note, _) = *last.insert((Note::parse(note)?, rows));
-                journal.push(Generation::at(note.id, note.position, State::Passed, Location::Rotated));
+                ledger.push(Generation::at(note.id, note.position, State::Passed, Location::Rotated));
             }
             ["gap", start, _] => gaps.push(start.parse().ok()?),
             _ => return None,
         }
     }
     for written in gaps {
-        match journal.generations.iter_mut().rfind(|it| it.written == written && !it.is_blank()) {
+        match ledger.generations.iter_mut().rfind(|it| it.written == written && !it.is_blank()) {
             Some(before) => before.state = State::Lost,
-            None => drop(journal.push(Generation::at(
+            None => drop(ledger.push(Generation::at(
                 0,
                 Position { written, ..Position::default() },
                 State::Lost,
@@ -101,18 +100,18 @@ pub(crate) fn parse_list(bytes: &[u8]) -> Option<Journal> {
         }
     }
     let (note, rows) = last?;
-    journal.import(&note);
-    journal.known_since.take_if(|_| is_whole == "true");
-    let (at, (rows, checksum)) = (journal.current()?, rows.split_once('/').unwrap_or((rows, "")));
+    ledger.import(&note);
+    ledger.known_since.take_if(|_| is_whole == "true");
+    let (at, (rows, checksum)) = (ledger.current()?, rows.split_once('/').unwrap_or((rows, "")));
     let (len, crc) = match checksum.split_once(':') {
         Some((len, crc)) => (len.parse().ok()?, crc),
         None => (note.position.mark.len, crc),
     };
-    let current = &mut journal.generations[at];
-    current.path = journal.path.clone();
+    let current = &mut ledger.generations[at];
+    current.path = ledger.path.clone();
     current.rows = rows.split_terminator(',').map(|row| u64::from_str_radix(row, 16).ok()).collect();
     current.checksum = crc.parse().ok().map(|crc| Checksum { len, crc });
-    Some(journal)
+    Some(ledger)
 }
 
 /// Returns the last place of a log. With sequence number 0, it is where a run began that may not have reached the channel.
