@@ -113,18 +113,13 @@ pub(crate) fn run(
         Ok(_) if matches!(verb, "publish" | "append") && options.without.contains(&Feature::Resending) => {
             Verdict::Skipped { reason: "--without resending".into() }
         }
-        Ok(verbs) => {
-            match schedule::run(seeded, seed, command, verbs.iter().any(|word| word == "tags"), options) {
-                Ok(()) => Verdict::Passed,
-                Err((reason, events)) => Verdict::Failed {
-                    reason: format!("seed {seed}: {reason}"),
-                    details: format!(
-                        "run it again: {}\n\n{events}",
-                        command_line(verb, seed, command, options)
-                    ),
-                },
-            }
-        }
+        Ok(verbs) => match schedule::run(seeded, seed, command, verbs, options) {
+            Ok(()) => Verdict::Passed,
+            Err((reason, events)) => Verdict::Failed {
+                reason: format!("seed {seed}: {reason}"),
+                details: format!("run it again: {}\n\n{events}", command_line(verb, seed, command, options)),
+            },
+        },
     }
 }
 

@@ -97,6 +97,8 @@ pub(super) struct World<'a> {
     pub(super) asks_for_tls: bool,
     /// The driver's lines have keys and headers.
     pub(super) shows_tags: bool,
+    /// The driver's `flush` waits until the records are durable, and not only written.
+    pub(super) flushes_durably: bool,
     payloads: usize,
     large_payloads: usize,
 }
@@ -112,6 +114,7 @@ impl World<'_> {
             wants_large_payload: false,
             asks_for_tls: false,
             shows_tags: false,
+            flushes_durably: false,
             payloads: 0,
             large_payloads: 0,
         }

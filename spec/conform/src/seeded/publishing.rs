@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::mem;
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use super::crossing::Fault;
 use super::model::{CHANNEL, Model, World, ensure_next, number, shown, text, unexpected};
@@ -16,11 +17,16 @@ const WRITTEN: u64 = 1;
 const DURABLE: u64 = 2;
 /// Conditions that have to hold are this far apart. Other writers fill the channel up to them.
 const CONDITION_STEP: u64 = 1000;
+/// Written records wait this long for the sync that a flush needs, so that a client which does not wait has time to show that.
+const SYNC_TIME: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct Publishing {
     has_commands: bool,
+    flushes_durably: bool,
     durability: u64,
+    /// Since when a flush has waited for a sync.
+    flush_waits_since: Option<Instant>,
     /// The payloads that have to be stored, which excludes appends whose condition fails.
     given: Vec<String>,
     reports: VecDeque<Report>,
@@ -85,6 +91,7 @@ impl Publishing {
         let known_from = world.random.u64(..3);
         Box::new(Publishing {
             has_commands,
+            flushes_durably: world.flushes_durably,
             durability,
             known_from,
             end: 2,
@@ -212,6 +219,17 @@ impl Publishing {
         }
         self.unacknowledged.iter_mut().for_each(|records| records.push((sequence, offset)));
         Ok(())
+    }
+
+    /// Returns true while a flush that has only its written records is to go on waiting.
+    fn delays_sync(&mut self) -> bool {
+        let is_written = |end: &usize| self.durable < *end && *end <= self.stored.len();
+        let waits = matches!(self.reports.front(), Some(Report::Flushed { end }) if is_written(end));
+        if !waits || !self.flushes_durably || self.durability == SYNC {
+            self.flush_waits_since = None;
+            return false;
+        }
+        self.flush_waits_since.get_or_insert_with(Instant::now).elapsed() < SYNC_TIME
     }
 
     fn sync(&mut self, id: StreamId, world: &mut World<'_>) {
@@ -345,7 +363,7 @@ impl Model for Publishing {
     fn advance(&mut self, world: &mut World<'_>) -> Result<(), String> {
         if let Some(id) = self.stream {
             self.acknowledge(id, WRITTEN, world);
-            if !world.is_slow {
+            if !world.is_slow && !self.delays_sync() {
                 self.sync(id, world);
             }
             world.grant(id);
@@ -360,6 +378,10 @@ impl Model for Publishing {
                 ensure!(
                     end as u64 <= self.delivered.written,
                     "lost: {last} was reported as flushed, but is not safe yet"
+                );
+                ensure!(
+                    end as u64 <= self.delivered.durable || !self.flushes_durably,
+                    "lost: {last} was reported as durable, but is only written (NC-PUB-059)"
                 );
             }
             (Some(Report::Conflict), ["conflict", next]) => {

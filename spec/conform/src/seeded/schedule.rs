@@ -16,9 +16,10 @@ pub(super) fn run(
     verb: Verb,
     seed: u64,
     command: &[String],
-    offers_tags: bool,
+    offered: &[String],
     options: &Options,
 ) -> Result<(), (String, String)> {
+    let offers = |word| offered.iter().any(|other| other == word);
     let mut plans = Rng::with_seed(seed);
     for pair in verb.crossing.pairs_of(seed).into_iter().map(Some).chain([None]) {
         let mut plan = plans.fork();
@@ -28,7 +29,8 @@ pub(super) fn run(
             world.network.token = format!("{:032x}", plan.u128(..));
             world.asks_for_tls = plan.u8(..3) > 0;
         }
-        world.shows_tags = offers_tags && matches!(verb.name, "receive" | "publish" | "work");
+        world.flushes_durably = offers("durable");
+        world.shows_tags = offers("tags") && matches!(verb.name, "receive" | "publish" | "work");
         let mut model = (verb.model)(verb.name, &mut world);
         if let Some(Pair { phase: Phase::First, frame, .. }) = pair {
             model.prepare(frame, &mut world);

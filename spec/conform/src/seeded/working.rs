@@ -97,7 +97,7 @@ impl Working {
             }
             _ => {
                 ensure!(!fails, "lost: job {number} has failed, but was answered with {name}");
-                let is_right = !self.serves || text(message, "payload")? == job.payload;
+                let is_right = !self.serves || name == "Result" && text(message, "payload")? == job.payload;
                 ensure!(is_right, "lost: the answer to job {number} lacks its result {payload}");
             }
         }
@@ -137,8 +137,16 @@ impl Model for Working {
         for payload in world.payloads(2) {
             // The payloads tell the jobs of two logs apart.
             let former = self.former_jobs.as_ref().and_then(|jobs| jobs.get(self.jobs.len()));
-            let fails = world.one_in(6) && former.is_none_or(|job| job.payload != "fail");
-            self.jobs.push(Job { payload: if fails { "fail".into() } else { payload }, ..Job::default() });
+            let mut draws =
+                |special: &str| world.one_in(6) && former.is_none_or(|job| job.payload != special);
+            let payload = if draws("fail") {
+                "fail".into()
+            } else if self.serves && draws("") {
+                String::new()
+            } else {
+                payload
+            };
+            self.jobs.push(Job { payload, ..Job::default() });
         }
     }
 
@@ -227,7 +235,11 @@ impl Model for Working {
     }
 
     fn on_line(&mut self, words: &[&str]) -> Result<(), String> {
-        let ["job", index, attempt, payload] = *words else { return Err(unexpected(words)) };
+        let (index, attempt, payload) = match *words {
+            ["job", index, attempt, payload] => (index, attempt, payload),
+            ["job", index, attempt] => (index, attempt, ""),
+            _ => return Err(unexpected(words)),
+        };
         let (at, attempt) = (number(index)? as usize, number(attempt)?);
         let mut jobs =
             self.former_jobs.iter_mut().chain([&mut self.jobs]).filter_map(|jobs| jobs.get_mut(at));

@@ -3,7 +3,7 @@
 use std::env;
 
 use hmac::{Hmac, KeyInit, Mac};
-use netchan_conform::{Peer, Verdict};
+use netchan_conform::{Feature, Peer, Verdict};
 use netchan_proto::crc::{crc32c, crc32c_seeded};
 use netchan_std::Std;
 use sha2::{Digest, Sha256};
@@ -19,6 +19,7 @@ const DONE: u8 = 16;
 const FAILED: u8 = 18;
 const RETURNED: u8 = 20;
 const PLENTY: [u8; 8] = u64::to_le_bytes(1 << 20);
+const TRUSTS_WRITTEN: &str = "takes a written record for a durable one";
 const NO_BUG: &str = "has no bug";
 
 struct Bug {
@@ -30,7 +31,7 @@ struct Bug {
     edit: Edit,
 }
 
-const BUGS: [Bug; 21] = [
+const BUGS: [Bug; 22] = [
     Bug {
         name: "does not check the CRC of a frame",
         cases: "server/NC-FRM-003",
@@ -197,6 +198,16 @@ const BUGS: [Bug; 21] = [
         },
     },
     Bug {
+        name: TRUSTS_WRITTEN,
+        cases: "publisher/NC-PUB-059",
+        symptom: "expected ERROR",
+        edit: |frame, _| {
+            if frame.arrives(PUBLISH_ACK) {
+                frame.put(0, &[2]);
+            }
+        },
+    },
+    Bug {
         name: "asks for a lease of 0",
         cases: "worker/NC-WRK-001",
         symptom: "lease=0",
@@ -310,4 +321,21 @@ fn each_bug_of_a_client_is_caught_by_a_case_of_its_statement() {
     for bug in BUGS.iter().filter(|bug| !bug.cases.starts_with("server/")) {
         assert_is_caught(bug, &driver::client(NO_BUG), &driver::client(bug.name));
     }
+}
+
+#[test]
+fn the_seeded_runs_catch_a_flush_that_ends_when_its_records_are_only_written() {
+    let mut options = patient();
+    options.only = vec!["append with faults".into()];
+    // The shim cannot edit the frames within TLS, which only runs with a token have.
+    options.without = vec![Feature::Tokens];
+    let shows_bug = |verdict: &Verdict| matches!(verdict, Verdict::Failed { reason, .. } if reason.contains("NC-PUB-059"));
+    let is_caught = (0..20).any(|seed| {
+        options.seeds = seed..seed + 1;
+        run(&driver::client(TRUSTS_WRITTEN), &options)
+            .outcomes
+            .iter()
+            .any(|outcome| shows_bug(&outcome.verdict))
+    });
+    assert!(is_caught);
 }

@@ -42,7 +42,7 @@ fn the_program_that_the_kit_starts() {
     let arguments: Vec<String> = env::args().skip_while(|argument| argument != MARKER).collect();
     let [_, runtime_or_bug, verb, address, rest @ ..] = &arguments[..] else { return };
     if verb == "verbs" {
-        return println!("verbs receive watch consume collect publish append call work serve tags");
+        return println!("verbs receive watch consume collect publish append call work serve tags durable");
     }
     let result = match runtime_or_bug.as_str() {
         "tokio" => drive::<Tokio>(verb, address, rest),

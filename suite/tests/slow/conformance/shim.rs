@@ -23,6 +23,7 @@ pub(super) const END: u8 = 0x19;
 pub(super) const PUBLISH_OPEN: u8 = 0x20;
 pub(super) const PUBLISH_OPENED: u8 = 0x21;
 pub(super) const PUBLISH: u8 = 0x22;
+pub(super) const PUBLISH_ACK: u8 = 0x23;
 pub(super) const WORK: u8 = 0x42;
 pub(super) const SERVES: u8 = 0x82;
 

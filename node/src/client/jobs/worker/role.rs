@@ -124,7 +124,7 @@ impl Role for WorkerRole {
                 if more > state.unsettled.len() {
                     return Err("more answers are settled than were sent");
                 }
-                state.settled = count;
+                state.settled = state.settled.max(count);
                 if state.is_closing {
                     state.abandoned +=
                         state.unsettled.range(..more).filter(|it| it.is_late && it.of.is_some()).count();
