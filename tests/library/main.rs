@@ -6,6 +6,7 @@ mod borrowed;
 mod debug_output;
 mod defaults;
 mod deletions;
+mod embedding;
 mod error_facts;
 mod failures;
 mod fleets;
