@@ -85,6 +85,12 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.node().served_store().is_some()
     }
 
+    /// Returns true while its bucket is late in confirming that no other node has taken over. A service refuses new requests then.
+    #[doc(hidden)]
+    pub fn may_be_replaced(&self) -> bool {
+        self.0.node().may_be_replaced()
+    }
+
     /// Checks that no other program has taken the data directory from this one. That can happen on a shared folder, where locks may
     /// exclude nobody. A service calls this for its health check.
     ///

@@ -424,6 +424,9 @@ impl Served {
         // Before the rights, so that every token can tell a follower from the owner.
         let error = if let Some(why) = self.shared.node.out_of_service().filter(|_| needs_store(event)) {
             ErrorFrame::new(ErrorCode::GOING_AWAY, why)
+        } else if needs_current_store(event) && self.shared.node.may_be_replaced() {
+            let text = "this node's bucket has not confirmed in time that it is still the owner; try again";
+            ErrorFrame::new(ErrorCode::GOING_AWAY, text)
         } else if let Some(error) = self.shared.rights().refusal(access.right, channel) {
             error
         } else if self.drain_until.is_some() {
@@ -608,6 +611,11 @@ fn needs_store(event: &Event) -> bool {
         Event::Request(_, request) => !requests::needs_no_store(request),
         event => event.opening().is_some(),
     }
+}
+
+/// A lookup waits by itself until the node is known to be the owner (NC-BKT-026).
+fn needs_current_store(event: &Event) -> bool {
+    needs_store(event) && !matches!(event, Event::Request(_, Request::Lookup(_)))
 }
 
 impl Machine for Served {

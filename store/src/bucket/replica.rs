@@ -92,6 +92,14 @@ impl Replica {
         self.tracker.lock().status.role
     }
 
+    /// Returns true if no other node can have taken over by now. In safe mode the role alone does not say that: an owner that was
+    /// frozen learns of its successor only with its next upload.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_sole_owner(&self) -> bool {
+        self.tracker.is_sole_owner()
+    }
+
     /// The reason why the role is [`Failed`](BucketRole::Failed) or [`Replaced`](BucketRole::Replaced).
     #[must_use]
     pub fn error(&self) -> Option<StoreError> {

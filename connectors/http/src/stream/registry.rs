@@ -39,7 +39,7 @@ impl Registry {
     }
 
     pub(super) fn check_in_service(&self) -> Result<(), Refusal> {
-        if self.is_out_of_service() {
+        if self.is_out_of_service() || self.node.may_be_replaced() {
             return Err(Refusal::unavailable(
                 "this node is not the owner of its bucket now, and serves no channels",
             ));

@@ -47,6 +47,12 @@ impl NodeCore {
         })
     }
 
+    /// Returns true if another node may have taken over, although this one has not been told. Its open streams may go on, since their
+    /// clients have seen nothing newer. A new client may come from the other node, and would take the old state for a roll-back.
+    pub(crate) fn may_be_replaced(&self) -> bool {
+        self.0.replica.get().is_some_and(|(_, replica)| !replica.is_sole_owner())
+    }
+
     /// The state of the replica. An owner counts as starting until its store is open.
     pub(crate) fn bucket_status(&self) -> Option<BucketStatus> {
         let mut status = self.replica()?.status();

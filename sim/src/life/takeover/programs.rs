@@ -257,11 +257,29 @@ impl Player {
         Err(Error::new(ErrorKind::Sealed, "the jobs have ended"))
     }
 
+    /// A sender or receiver that comes from a later owner would take an old end for a roll-back (NC-TKO-008).
+    async fn ask_for_end(&self, target: &str) -> Result<(), Error> {
+        let seen_end = self.life.state().records.seen_end();
+        let Some(info) = timeout(3 * SECOND, self.node.info(target)).await else { return Ok(()) };
+        let end = info?.next.0;
+        self.life.check("ends", |_| match end >= seen_end {
+            true => Ok(()),
+            false => {
+                Err(format!("a node says that the orders end at {end}, but {seen_end} were seen before"))
+            }
+        });
+        Ok(())
+    }
+
     async fn search(&self, target: String) -> Result<(), Error> {
-        let lookup = self.node.lookup(target).open().await?;
+        let lookup = self.node.lookup(&target).open().await?;
         loop {
             pause(4 * SECOND).await;
             let since = now();
+            if chance(30) {
+                self.ask_for_end(&target).await?;
+                continue;
+            }
             let key = random(|rng| rng.index(KEYS));
             // It asks again, so that a frozen owner finds a question from after the takeover.
             let Some(newest) = timeout(3 * SECOND, lookup.get(key.to_string())).await else { continue };

@@ -71,6 +71,11 @@ impl Records {
         }
     }
 
+    /// The offset after the newest order that anybody has got.
+    pub(super) fn seen_end(&self) -> u64 {
+        self.seen.last_key_value().map_or(0, |(offset, _)| offset + 1)
+    }
+
     pub(super) fn open_receiver(&mut self, reader: usize) {
         self.readers[reader].next = None;
     }
