@@ -255,6 +255,31 @@ fn a_disk_that_returns_is_read_from_its_cursor_and_missed_again() {
     assert_says(&cluster.collect().code(1), "web1");
 }
 
+// NC-HST-025
+#[test]
+fn the_logs_of_a_retired_host_are_not_read_again_when_its_bucket_is_restored() {
+    let cluster = Cluster::new();
+    let bucket = format!("file://{}", cluster.dir.path("bucket").display());
+    let mut node = cluster
+        .spawn(&format!("serve --data-dir web1 --name web1 --listen {}:0 --bucket {bucket}", cluster.ip));
+    let host = Host { name: "web1".to_owned(), address: node.wait_until_serving(), node };
+    cluster.send("web1", "a\n");
+    cluster.wait_for_member("web1", true);
+    let _running = cluster.spawn("recv app --all --from earliest --position running --output all");
+    wait_until("the first record", || (cluster.read("all") == "a\n").then_some(()));
+    assert_eq!(cluster.collect().success().lines(), ["a"]);
+    cluster.retire("web1", "3m").success();
+    cluster.stop(host);
+    cluster.collect().success();
+    wait_until("the position to be dropped", || (!cluster.read("running").contains("web1")).then_some(()));
+
+    cluster.dir.run(&format!("restore {bucket} --data-dir web2")).success();
+    let _restored = cluster.start("web2", "b\n");
+    assert_eq!(cluster.collect().success().lines(), ["b"]);
+    let all = wait_until("the next record", || Some(cluster.read("all")).filter(|all| all.contains('b')));
+    assert_eq!(all, "a\nb\n");
+}
+
 /// `NETCHAN_HOSTS=300` runs the whole campaign.
 #[test]
 fn hosts_retire_and_lose_their_disks_while_the_collector_is_killed() {

@@ -203,9 +203,8 @@ impl HoldersCore {
         let give_up = after.or(default).map(|after| GiveUp { after, since: self.now });
         let options = PatternOptions { give_up, ..self.options.clone() };
         let (holder, logs) = (listed.holder.clone(), Arc::clone(&self.logs));
-        let was_forgotten =
-            (self.resumes || self.began.is_some()) && self.retirements.get(holder.node()).is_some();
-        let mut core = PatternCore::of_holder(&self.node, options, holder, logs, was_forgotten);
+        let is_of_first_run = !self.resumes && self.began.is_none();
+        let mut core = PatternCore::of_holder(&self.node, options, holder, logs, is_of_first_run);
         if after.is_none() {
             core.finish_attempts();
         }

@@ -18,6 +18,7 @@ const MAX_NAMED: usize = 16;
 impl HoldersCore {
     /// Sets the notices that the next [`set_nodes`](Self::set_nodes) goes by.
     pub(crate) fn set_retirements(&mut self, retirements: Arc<Retirements>) {
+        lock(&self.logs).retirements = Arc::clone(&retirements);
         self.retirements = retirements;
     }
 
@@ -83,13 +84,15 @@ impl HoldersCore {
 
     fn take_positions(&self, holder: &Holder) -> ChannelPositions {
         let mut taken = ChannelPositions::default();
-        lock(&self.logs).saved.retain(|other, channel, position| {
+        let mut logs = lock(&self.logs);
+        logs.saved.retain(|other, channel, position| {
             let stays = other.map(Holder::node) != Some(holder.node());
             if !stays {
                 taken.set(channel.clone(), *position);
             }
             stays
         });
+        taken.iter().for_each(|(_, position)| logs.remember_dropped(*position));
         taken
     }
 

@@ -2,10 +2,12 @@
 //!
 //! Two members can serve the same log, and a log can move to another member. So the receivers of all nodes share a table of logs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Start, retirement};
+use netchan_proto::limits::MAX_MATCHES;
+use netchan_proto::retirement::{self, Retirements, State};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Position, Start};
 
 use super::{ChannelPositions, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
@@ -22,6 +24,29 @@ pub(crate) struct Logs {
     pub(crate) saved: ChannelPositions,
     /// The second node has announced a log that is read through the first one.
     pub(crate) spares: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) retirements: Arc<Retirements>,
+    /// The positions in logs of retired nodes, the newest last. A bucket can bring such a log back on another node.
+    dropped: VecDeque<Position>,
+}
+
+impl Logs {
+    pub(crate) fn remember_dropped(&mut self, position: Position) {
+        if self.dropped.len() == MAX_MATCHES {
+            self.dropped.pop_front();
+        }
+        self.dropped.push_back(position);
+    }
+
+    fn take_dropped(&mut self, log: LogId) -> Option<Position> {
+        let index = self.dropped.iter().rposition(|position| position.log == log)?;
+        self.dropped.remove(index)
+    }
+
+    /// Returns true if a notice names this node or this log, so that an earlier run may have dropped its position.
+    fn has_notice(&self, node: NodeId, log: LogId) -> bool {
+        let names_log = |state: &State| matches!(state, State::Retired { logs, .. } if logs.iter().any(|last| last.log == log));
+        self.retirements.get(node).is_some() || self.retirements.states().any(names_log)
+    }
 }
 
 /// The part of one node in a receiver of all holders.
@@ -31,8 +56,15 @@ pub(super) struct Share {
     logs: Arc<Mutex<Logs>>,
     /// It does not list channels yet: where reading begins depends on the cursors of other nodes.
     pub(super) is_held: bool,
-    /// The node had retired, so its positions may have been dropped. A trailing cursor then takes their place.
-    pub(super) was_forgotten: bool,
+    /// The node is in the first list of a first run, so no position of it was ever saved.
+    is_of_first_run: bool,
+}
+
+impl Share {
+    /// Returns true if the position in a log may have been dropped at a retirement. A trailing cursor then takes its place.
+    pub(super) fn may_have_dropped(&self, log: LogId) -> bool {
+        !self.is_of_first_run && lock(&self.logs).has_notice(self.holder.node(), log)
+    }
 }
 
 impl PatternCore {
@@ -42,11 +74,11 @@ impl PatternCore {
         options: PatternOptions,
         holder: Holder,
         logs: Arc<Mutex<Logs>>,
-        was_forgotten: bool,
+        is_of_first_run: bool,
     ) -> PatternCore {
         let mut core = PatternCore::new(node, options);
         core.reconnect.only_to(holder.node());
-        core.share = Some(Share { holder, logs, is_held: true, was_forgotten });
+        core.share = Some(Share { holder, logs, is_held: true, is_of_first_run });
         core
     }
 
@@ -150,10 +182,11 @@ impl PatternCore {
     pub(super) fn shared_start(&mut self, channel: &ChannelName, log: LogId) -> Option<Start> {
         let share = self.share.as_ref()?;
         let old = {
-            let saved = &mut lock(&share.logs).saved;
-            if let Some(position) = saved.get_in(channel, log) {
+            let mut logs = lock(&share.logs);
+            if let Some(position) = logs.saved.get_in(channel, log).or_else(|| logs.take_dropped(log)) {
                 return Some(Start::Resume(position));
             }
+            let saved = &mut logs.saved;
             let old = saved.get_on(Some(&share.holder), channel)?;
             saved.retain(|_, _, position| position.log != old.log);
             old

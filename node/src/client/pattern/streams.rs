@@ -130,9 +130,9 @@ impl PatternCore {
         };
         let mut subscription = subscribe(&self.options, name, *start, window);
         if let Some(cursor) = self.trailing_cursor.clone() {
-            let was_forgotten = self.share.as_ref().is_some_and(|share| share.was_forgotten);
-            subscription
-                .trail(cursor, (was_forgotten && !matches!(start, Start::Resume(_))).then_some(*start));
+            let begins_there = !matches!(start, Start::Resume(_))
+                && self.share.as_ref().is_some_and(|share| share.may_have_dropped(channel.log));
+            subscription.trail(cursor, begins_there.then_some(*start));
         }
         let is_reported = self.commits.deleted.remove(name);
         subscription.expect_log(channel.log, (!is_reported).then(|| self.events.clone()));
