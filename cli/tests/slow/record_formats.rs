@@ -1,6 +1,7 @@
 //! Input with keys, headers and JSON; output by format, into files and to commands.
 
 use std::fs;
+use std::process::Command;
 
 use crate::program::{Output, Random, TestDir, assert_same, wait_until};
 
@@ -153,6 +154,30 @@ fn with_files_each_record_has_its_own_file() {
     let done = dir.run("recv y --from earliest --no-follow --output records --files").code(1);
     assert!(done.stderr.contains("a directory for each channel"), "{}", done.stderr);
     assert_eq!(read(0), "one", "existing files are not replaced");
+}
+
+#[test]
+fn with_files_the_records_after_each_roll_back_take_the_places_of_the_lost_ones() {
+    let dir = TestDir::new();
+    let copy = |from: &str, to: &str| {
+        let _ = fs::remove_dir_all(dir.path(to));
+        assert!(
+            Command::new("cp").arg("-a").args([dir.path(from), dir.path(to)]).status().unwrap().success()
+        );
+    };
+    let words = "recv x --from earliest --no-follow --output records/ --files --position at";
+    dir.run_with_stdin("send x", b"kept\n").success();
+    copy("data", "backup");
+    for (line, code) in [("first\n", 0), ("second\n", 4), ("third\n", 4)] {
+        copy("backup", "data");
+        dir.run_with_stdin("send x", line.as_bytes()).success();
+        dir.run(words).code(code);
+    }
+    dir.run(words).success();
+    let read = |name: String| fs::read_to_string(dir.path(&format!("records/{name}"))).unwrap();
+    let [kept, new] = [0, 1].map(|offset| format!("{offset:020}"));
+    let names = [kept, format!(".rolled-back/{new}"), format!(".rolled-back/{new}.2"), new];
+    assert_eq!(names.map(read), ["kept", "first", "second", "third"]);
 }
 
 #[test]

@@ -6,7 +6,9 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use netchan::{BorrowedRecord, ChannelName, ChannelPositions, Filter, Position, Record, Start, Timestamp};
+use netchan::{
+    BorrowedRecord, ChannelName, ChannelPositions, Filter, Offset, Position, Record, Start, Timestamp,
+};
 use netchan_formats::time;
 use tokio::time::Instant;
 
@@ -340,6 +342,14 @@ impl Exporter {
             Sink::ChannelFiles(files) => files.sync(),
             Sink::RecordFiles(files) => files.sync(),
             Sink::None => Ok(()),
+        }
+    }
+
+    /// Makes room for the records that take the offsets from `end` on, after a roll-back.
+    pub(super) fn roll_back(&mut self, end: Offset) -> Result<()> {
+        match &mut self.output {
+            Sink::RecordFiles(files) => files.roll_back(end),
+            Sink::Stream(_) | Sink::ChannelFiles(_) | Sink::None => Ok(()),
         }
     }
 

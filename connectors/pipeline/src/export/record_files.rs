@@ -3,13 +3,15 @@
 //! A file appears whole or not at all, also after a power failure: records are written under temporary names, synced together, and
 //! then renamed. A record that comes again, because a SIGKILL came before its position was saved, is written to the same name with
 //! the same bytes, so nothing is duplicated. A file of that name with other bytes belongs to something else and is not replaced.
+//!
+//! After a roll-back, other records get the same offsets. So the files of the lost ones move into a hidden folder.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use netchan_formats::Encoder;
-use netchan_proto::{BorrowedRecord, ChannelName, Position};
+use netchan_proto::{BorrowedRecord, ChannelName, Offset, Position};
 
 use crate::error::{Context, Error, Result};
 use crate::export::file::{Syncs, sync_directory, sync_file_system};
@@ -20,6 +22,8 @@ const MAX_UNSYNCED: usize = 1024;
 const MAX_UNSYNCED_BYTES: usize = 16 << 20;
 /// So many files are synced one by one. For more it takes less time to sync the file system.
 const FEW: usize = 4;
+/// It is hidden, so that a program which handles each new file does not get these twice.
+const ROLLED_BACK: &str = ".rolled-back";
 
 /// A directory that takes a file for each record.
 #[derive(Debug)]
@@ -78,7 +82,7 @@ impl RecordFiles {
         self.encoder.push_borrowed(&mut self.scratch, channel, after, record);
         // Give back the memory of a single huge record.
         self.scratch.shrink_to((4 * MAX_WRITE).max(self.scratch.len()));
-        let name = file_name(record);
+        let name = file_name(record.offset);
         if self.unsynced.last().is_some_and(|last| name <= *last) {
             // The log was rolled back: the record may be another one.
             self.sync()?;
@@ -89,7 +93,7 @@ impl RecordFiles {
             Some(true) => {}
             Some(false) => {
                 return Err(Error::Unusable(format!(
-                    "{} exists already and has another content: use a directory for each channel",
+                    "{} exists already and has another content: use a directory for each channel, or move the file away if the channel has lost that record",
                     path.display()
                 )));
             }
@@ -106,6 +110,16 @@ impl RecordFiles {
         self.records += 1;
         self.bytes += self.scratch.len();
         Ok(())
+    }
+
+    /// Moves the files from the offset `end` on out of the way, durably. It must be done before a position after the roll-back is saved.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub(crate) fn roll_back(&mut self, end: Offset) -> Result<()> {
+        self.sync()?;
+        set_aside(&self.dir, end)
+            .with_context(|| format!("the rolled-back files in {} cannot be moved", self.dir.display()))
     }
 
     /// Gives the records their files, which survive a power failure.
@@ -138,14 +152,42 @@ fn publish(dir: &Path, names: &[String]) -> std::io::Result<()> {
     sync_directory(dir)
 }
 
+fn set_aside(dir: &Path, end: Offset) -> std::io::Result<()> {
+    let mut lost = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let Ok(name) = entry?.file_name().into_string() else { continue };
+        if name.parse().is_ok_and(|offset| offset >= end.0 && name == file_name(Offset(offset))) {
+            lost.push(name);
+        }
+    }
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let aside = dir.join(ROLLED_BACK);
+    fs::create_dir_all(&aside)?;
+    for name in lost {
+        // An earlier roll-back may have taken the same offset.
+        let mut target = aside.join(&name);
+        for number in 2_u64.. {
+            if !target.try_exists()? {
+                break;
+            }
+            target = aside.join(format!("{name}.{number}"));
+        }
+        fs::rename(dir.join(&name), target)?;
+    }
+    sync_directory(&aside)?;
+    sync_directory(dir)
+}
+
 /// The temporary name of a file.
 fn part(dir: &Path, name: &str) -> PathBuf {
     dir.join(format!(".{name}.part"))
 }
 
 /// The offset in twenty digits, so that names sort as offsets do.
-fn file_name(record: &BorrowedRecord<'_>) -> String {
-    format!("{:020}", record.offset.0)
+fn file_name(offset: Offset) -> String {
+    format!("{:020}", offset.0)
 }
 
 /// Whether the file has exactly these bytes; `None` if it does not exist.
@@ -167,7 +209,7 @@ fn has_content(path: &Path, bytes: &[u8]) -> std::io::Result<Option<bool>> {
 mod tests {
     use netchan_formats::fixture::received;
     use netchan_formats::{Escape, Style};
-    use netchan_proto::{NewRecord, Offset};
+    use netchan_proto::NewRecord;
 
     use super::*;
     use crate::source::BEFORE_FIRST;
@@ -225,7 +267,7 @@ mod tests {
             files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record)).unwrap();
         }
         files.sync().unwrap();
-        let expected: Vec<String> = records.iter().map(|record| file_name(&record.into())).collect();
+        let expected: Vec<String> = records.iter().map(|record| file_name(record.offset)).collect();
         assert_eq!(names(dir.path()), expected);
     }
 
@@ -259,13 +301,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let record = &received(&[NewRecord::new("one")])[0];
         for other in ["two", "one\n", ""] {
-            fs::write(dir.path().join(file_name(&record.into())), other).unwrap();
+            fs::write(dir.path().join(file_name(record.offset)), other).unwrap();
             let error = open(dir.path())
                 .write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record))
                 .unwrap_err()
                 .to_string();
             assert!(error.contains("another content"), "{error}");
-            assert_eq!(fs::read_to_string(dir.path().join(file_name(&record.into()))).unwrap(), other);
+            assert_eq!(fs::read_to_string(dir.path().join(file_name(record.offset))).unwrap(), other);
         }
     }
 }

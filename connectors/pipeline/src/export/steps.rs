@@ -186,7 +186,12 @@ impl<'a> Export<'a> {
         let step = match next {
             Ok(Next::Records(batch)) => return self.take_batch(&batch, chooser),
             Ok(Next::Event(event)) => return Ok(Some(Step::Event(event))),
-            Ok(Next::Loss(error)) => Step::Loss(error),
+            Ok(Next::Loss(error)) => {
+                if let ErrorKind::Truncated { end, .. } = error.kind() {
+                    self.exporter.roll_back(end)?;
+                }
+                Step::Loss(error)
+            }
             Ok(Next::Failed(error)) => Step::Failed(error),
             // Handling the held records may find a cursor moved, so that this is not the end. Otherwise the source returns it again.
             Ok(Next::End) if !self.held.is_empty() => Step::Idle,
