@@ -196,6 +196,22 @@ fn a_restored_stream_gets_its_records_again_and_its_reader_is_told() {
 }
 
 #[test]
+fn an_idle_bridge_fills_a_stream_that_was_created_again() {
+    let Some(shop) = Shop::open() else { return };
+    let _node = shop.serve();
+    shop.send("out", "1 2");
+    let _bridge = shop.start("out NATS/shop.a --stream SHOP");
+    let wait_for_both = || wait_until("both messages", || (shop.count() == 2).then_some(()));
+    wait_for_both();
+    // Its cursor shows that it waits for no acknowledgement any more.
+    wait_until("the commit", || shop.dir.run("cursor ls out --json").lines().concat().find("\"behind\":0"));
+    shop.api("DELETE", serde_json::Value::Null);
+    shop.create(json!({}));
+    wait_for_both();
+    assert_eq!(shop.payloads(), ["1", "2"]);
+}
+
+#[test]
 fn a_channel_that_was_created_again_needs_a_new_cursor() {
     let Some(shop) = Shop::open() else { return };
     shop.send("out", "old");

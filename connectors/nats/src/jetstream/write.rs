@@ -15,7 +15,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use netchan::{Epoch, Offset, Position};
+use netchan::{Epoch, Offset, Position, Timestamp};
+use tokio::time::sleep;
 
 use super::api::{Ack, Info, Stream};
 use super::config::Config;
@@ -35,6 +36,8 @@ const MAX_BYTES: usize = 8 << 20;
 /// Each of a chain's first messages is acknowledged, which locates a break. Later, few are, which is faster.
 const ACK_FIRST: usize = 1024;
 const ACK_EVERY: usize = 256;
+/// Without a record to publish, no condition shows that the stream was created again. So an idle bridge asks this often.
+const IDLE_CHECK: Duration = Duration::from_secs(10);
 
 impl Bridge {
     /// Publishes the channel's records into a JetStream stream, each once and in order, until the channel is sealed. It continues
@@ -64,6 +67,7 @@ impl Bridge {
                     _ => Scope::Stream,
                 },
                 source,
+                created: info.created(),
                 config: info.config,
                 domain: info.domain,
                 unconfirmed: VecDeque::new(),
@@ -102,7 +106,7 @@ enum End {
     Done,
     /// The first unconfirmed record was refused. The one before it has this sequence.
     Interrupted(u64),
-    /// An unknown one was refused.
+    /// An unknown one was refused, or the stream was created again.
     Broken,
     /// The first message expected another sequence.
     Outrun,
@@ -113,6 +117,8 @@ enum End {
 struct Writer<'a> {
     bridge: &'a Bridge,
     source: Source<'a>,
+    /// When the stream was created, as of the last check.
+    created: Timestamp,
     config: Config,
     domain: String,
     ids: Ids,
@@ -263,6 +269,12 @@ impl Writer<'_> {
             .refused(format!("{why}: check the subject mappings, and the permissions of leaf nodes")))
     }
 
+    /// An error does not count: the stream may be missing for a moment, and the next record finds out more.
+    async fn was_created_again(&mut self, stream: Stream<'_>) -> bool {
+        let Ok(info) = stream.info().await else { return false };
+        std::mem::replace(&mut self.created, info.created()) != info.created()
+    }
+
     async fn publish_chain(&mut self, stream: Stream<'_>, mut last: Option<u64>) -> Result<End> {
         let (session, inbox) = (stream.session, stream.session.client.new_inbox());
         let mut acks = session.ask(session.client.subscribe(format!("{inbox}.*"))).await?;
@@ -318,6 +330,12 @@ impl Writer<'_> {
                 batch = self.source.next(MAX_WINDOW / 4, MAX_BYTES), if has_room && !self.source.has_ended() => {
                     self.bytes += batch.iter().map(|record| record.message.size()).sum::<usize>();
                     self.unconfirmed.extend(batch);
+                    continue;
+                }
+                () = sleep(IDLE_CHECK), if self.unconfirmed.is_empty() => {
+                    if self.was_created_again(stream).await {
+                        return Ok(End::Broken);
+                    }
                     continue;
                 }
             };
