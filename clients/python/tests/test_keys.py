@@ -279,3 +279,18 @@ def test_a_lookup_goes_on_in_a_forked_child(target):
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
     done = subprocess.run(command, capture_output=True, text=True)
     assert (done.returncode, done.stdout, done.stderr) == (0, "0\n0\n", "")
+
+
+def test_a_deletion_is_no_dead_job(api, node, target):
+    with api.Sender(target, json=True, settings=netchan.Settings(keys="indexed")) as sender:
+        sender.send(1, key="k")
+        sender.delete_key("k")
+        sender.seal()
+    attempts = []
+
+    def handle(job):
+        attempts.append((job.offset, job.attempt))
+        job.json()
+
+    api.Worker(target, json=True, retry_delay=0).run(handle)
+    assert attempts == [(0, 1), (1, 1)]

@@ -101,3 +101,20 @@ def test_a_full_queue_from_before_the_first_connection_arrives(node, target, par
             stream.sendall(session.transmit(0))
     assert (session.error, session.acknowledged) == (None, count)
     assert [int(record.payload) for record in read(target)] == list(range(count))
+
+
+@pytest.mark.parametrize(("cursor", "again"), [("c", FOUR), (None, FOUR), (None, Settings())])
+def test_the_next_run_is_told_that_the_channel_was_created_again(api, node, target, cursor, again):
+    fill(target, numbers(8), settings=FOUR)
+    with api.Receiver(target, start="earliest", cursor=cursor, follow=False) as first:
+        assert len(list(first)) == 8
+        if cursor:
+            first.commit()
+    node.command("rm", target, "--yes")
+    fill(target, numbers(8), settings=again)
+    start = "latest" if cursor else first.positions
+    with (
+        pytest.raises(netchan.Refused, match="DELETED"),
+        api.Receiver(target, start=start, cursor=cursor, follow=False) as second,
+    ):
+        list(second)

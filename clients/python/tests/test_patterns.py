@@ -49,7 +49,7 @@ def test_later_channels_arrive_whole_and_once_through_kills_of_the_node(api, nod
 
 
 @pytest.mark.parametrize("cursor", [None, "c"])
-def test_the_next_run_continues_in_old_new_and_replaced_channels(api, node, target, cursor):
+def test_the_next_run_continues_in_old_new_and_replaced_channels(api, node, target, cursor, caplog):
     for name in "ab":
         fill(f"{target}/{name}", numbers(3))
     with api.Receiver(f"{target}/*", start="earliest", cursor=cursor) as receiver:
@@ -65,6 +65,7 @@ def test_the_next_run_continues_in_old_new_and_replaced_channels(api, node, targ
     start = "latest" if cursor else receiver.positions
     with api.Receiver(f"{target}/*", start=start, cursor=cursor, follow=False) as receiver:
         assert by_channel(receiver) == {"a": numbers(len(seen["a"]), 4), "b": [b"3"], "c": [b"3"]}
+    assert "/b was deleted" in caplog.text
 
 
 def test_a_cursor_begins_before_any_channel_and_can_be_taken(api, target):

@@ -15,7 +15,7 @@ from typing import Any, Literal, Unpack, cast
 from ._endpoint import Endpoint, Options
 from ._handle import Handle
 from .core.append import Append, Positions
-from .core.batch import Bytes, Headers, Record
+from .core.batch import Bytes, DeletionError, Headers, Record
 from .core.caller import Call, CallerSession
 from .core.fields import Position, Start
 from .core.lookup import LookupSession, Query
@@ -233,6 +233,10 @@ class WorkerBase(Handle[WorkerSession]):
         try:
             yield
         except BaseException as error:
+            # A deletion has no value to work on, and no further attempt would find one.
+            if isinstance(error, DeletionError) and lease.job.is_deletion:
+                self._done(lease, None)
+                return
             with self._lock:
                 # The signal that stops the worker may have ended a process that the job needs.
                 is_collateral = self._session.ended and not isinstance(error, Reject | Later)

@@ -42,6 +42,10 @@ class _Sourced:
         __slots__ = ("_source",)
 
 
+class DeletionError(ValueError):
+    """The value of a deletion was asked for."""
+
+
 @dataclass(slots=True)
 class Record(_Sourced):
     """A record of a channel. `time_ns` is the time at which the node took it, as in `time.time_ns`."""
@@ -66,7 +70,7 @@ class Record(_Sourced):
         """Decode the payload. Raise `ValueError` for a deletion, invalid JSON, or another format."""
         channel, content = getattr(self, "_source", _NO_SOURCE)
         if self.headers and self.is_deletion:
-            raise ValueError(
+            raise DeletionError(
                 f"record {self.offset} of {channel!r} deletes its key; check `is_deletion` first"
             )
         if content not in (None, "json"):

@@ -3,6 +3,7 @@
 import math
 import struct
 from collections import deque
+from collections.abc import Callable
 from dataclasses import astuple, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
@@ -48,6 +49,7 @@ class ReceiverSession(Session):
     """Receives a channel. `ready.popleft` is a faster `next_record` that needs no lock, until it fails.
 
     `log` is the id with which WATCH has announced the channel. `window` is the first credit, in bytes.
+    `on_new_log` gets the channel's name before a cursor in an earlier log is reset, and may raise an error.
     """
 
     def __init__(
@@ -60,6 +62,7 @@ class ReceiverSession(Session):
         follow: bool = True,
         log: bytes | None = None,
         window: int = WINDOW,
+        on_new_log: Callable[[str], None] | None = None,
     ) -> None:
         super().__init__()
         self.channel, self._source, self._window = channel, Source(channel), window
@@ -82,7 +85,7 @@ class ReceiverSession(Session):
         self._last_time = -math.inf
         self._cursor = b"" if cursor is None else encode_channel(channel) + encode_cursor(cursor)
         self._generation: int | None = None
-        self._cursor_reset = False
+        self._cursor_reset, self._on_new_log = False, on_new_log
         # This refuses an invalid start, also without a cursor.
         self._take = encode_start(start, 1 | (follow and not log) << 1) + bytes(8) + self._cursor
         if self._cursor:
@@ -174,6 +177,8 @@ class ReceiverSession(Session):
             case CursorReply(_, [at]) if kind == Type.CURSOR_TAKE and self.log not in (None, at.log):
                 if self._cursor_reset:
                     raise Refused(Code.OTHER_LOG, "the channel was created again")
+                if self._on_new_log:
+                    self._on_new_log(self.channel)
                 self._cursor_reset = True  # NC-PAT-029
                 self._request(Type.CURSOR_SET, encode_start(0, 0) + self._cursor)
                 self._request(Type.CURSOR_TAKE, self._take)

@@ -157,10 +157,14 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         self._announced.discard(name)
 
     def _on_deleted(self, name: str) -> None:
+        self._report_deleted(name)
+        self._remove(name)
+
+    def _report_deleted(self, name: str) -> None:
+        """Only a pattern goes on after a deletion. The partitions of a channel end like a single log."""
         if not self._wildcard:
             raise Refused(Code.DELETED, f"{name} was deleted, or another node has its address")
         logger.warning("%s: the channel %s was deleted", self._selection, name)
-        self._remove(name)
 
     def _watch(self, pattern: Pattern) -> None:
         if isinstance(self._start, Position):
@@ -197,6 +201,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
             self._connection.send(Type.SHARED_CREDIT, 0, struct.pack("<Q", total))
 
     def _on_progress(self, part: ReceiverSession) -> None:
+        if part.accepted and not self._pattern and f"{self._selection}@0" in self._saved:
+            self._report_deleted(self._selection)  # it had partitions
         if part.accepted:
             self._opening.discard(part)
         if part.complete:
@@ -262,9 +268,11 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         self._announced.add(name)
         if name not in self._parts:
             saved = self._saved.pop(name, None)
+            if saved and saved.log != log:
+                self._report_deleted(name)
             start = saved if saved and saved.log == log else self._start
             window = WINDOW if len(self._unfinished) < LARGE_WINDOWS else SMALL_WINDOW
-            self._begin(self._new_part(name, start, log=log, window=window))
+            self._begin(self._new_part(name, start, log=log, window=window, on_new_log=self._report_deleted))
         elif self._wildcard and self._follow:
             self._parts[name].complete = False  # the node may have been restored to a time before the seal
         self._connect(self._parts[name])
@@ -273,6 +281,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         assert self._pattern
         for name in self._parts.keys() - self._announced:
             self._on_deleted(name)
+        for name in filter(self._pattern.matches, self._saved):
+            self._report_deleted(name)
         if self._cursor and not (self._listed or self._parts or self._cursor_found):
             key = encode_text(self._pattern.placeholder, "a name", 255) + encode_cursor(self._cursor)
             self._request(Type.CURSOR_TAKE, encode_start("earliest", 0b11) + bytes(8) + key)
