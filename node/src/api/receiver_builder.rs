@@ -176,6 +176,9 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     ///
     /// A [`filter`](Self::filter) should test only the key. The reader would otherwise keep a value that a record has replaced which does not match.
     ///
+    /// It is meant for a channel that keeps only the latest record of each key. In any other, it keeps a key whose last record
+    /// retention or `truncate` removes after it was read.
+    ///
     /// # Errors
     /// Like [`open`](Self::open); [`ErrorKind::Config`] with another start, an end or a cursor, since the map would lack keys.
     ///
