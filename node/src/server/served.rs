@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
 use netchan_proto::limits::{CLOSE_TIMEOUT, MAX_SLOTS, MAX_STREAMS, SERVED_TIMEOUT, WATCH_SCANS};
-use netchan_proto::wire::{End, ErrorFrame, Open, StreamId, Watch};
+use netchan_proto::wire::{End, ErrorFrame, Open, Request, StreamId, Watch};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
 
 use super::call_stream::CallStream;

@@ -96,7 +96,7 @@ impl HoldersCore {
             retirements: Arc::default(),
             to_forget: BTreeMap::new(),
             events: Events::new(&options.pattern, Source::Receiver),
-            logs: Arc::new(Mutex::new(Logs { saved: saved.unwrap_or_default(), ..Logs::default() })),
+            logs: Arc::new(Mutex::new(Logs::new(saved.unwrap_or_default()))),
             sweep_at: 0,
             parts: Vec::new(),
             turn: 0,

@@ -30,6 +30,10 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
+    pub(crate) fn new(saved: ChannelPositions) -> Logs {
+        Logs { saved, ..Logs::default() }
+    }
+
     pub(crate) fn remember_dropped(&mut self, position: Position) {
         if self.dropped.len() == MAX_MATCHES {
             self.dropped.pop_front();
