@@ -161,7 +161,7 @@ fn a_missing_driver_is_named() {
 fn a_run_without_a_case_is_an_error() {
     assert_ends(kit(&["client", "--only", "no such case", "--", "true"]), 2, &["no case ran"]);
     let skipped = kit(&["client", "--only", "NC-HSK-021", "--without", "tokens", "--", "true"]);
-    assert_ends(skipped, 2, &["3 skipped", "no case ran"]);
+    assert_ends(skipped, 2, &["6 skipped", "no case ran"]);
 }
 
 #[test]

@@ -80,6 +80,7 @@ fn plain_threads_conform_as_a_server() {
     assert_passes(&server_at(Server::<Std>::start().address()), &patient());
 }
 
+/// NC-POS-035, NC-PUB-060, NC-WRK-100
 #[test]
 fn tokio_conforms_as_a_client() {
     assert_passes(&driver::client("tokio"), &patient());
