@@ -435,7 +435,8 @@ fn callers_and_workers_find_a_channel_by_its_name() {
 fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
     let [first, second] = [TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
-    let options = format!("--listen {} --join {seed} --token secret", netchan_suite::free_address());
+    let address = netchan_suite::free_address();
+    let options = format!("--listen {address} --join {seed} --token secret");
     let (mut sender, stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
     (&stdin).write_all(b"one\n").unwrap();
     sender.wait_for_line("sending to my_log");
@@ -443,8 +444,8 @@ fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
     node.wait_for_line("another program");
     drop(stdin);
     sender.wait().success();
-    let line = node.wait_for_line("serving");
-    let address = line.rsplit(' ').next().unwrap();
+    // This line has no address if the node got the directory before the sender had left the port.
+    node.wait_for_line("serving");
     let find = || first.run("find my_log").stdout == format!("{address}/my_log\n").into_bytes();
     wait_until("the node to be found", || find().then_some(()));
     let listed = first.run("ls --all --token secret").success();
