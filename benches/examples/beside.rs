@@ -1,5 +1,5 @@
-//! Compares the rates of plain records and of awaited writes with those of a release, and appends with batches. `benches/beside` builds it
-//! with that release; otherwise this build stands on both sides, which shows the noise.
+//! Compares the rates of plain records, of patterns and of awaited writes with those of a release, and appends with batches.
+//! `benches/beside` builds it with that release; otherwise this build stands on both sides, which shows the noise.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -16,6 +16,8 @@ const RECORDS: u32 = 2_000_000;
 /// The batches or appends of one round, each of 100 records.
 const BATCHES: u32 = 500;
 const ROUNDS: usize = 41;
+/// The channels that a pattern matches. Together they hold `RECORDS`.
+const MATCHES: u32 = 100;
 /// Writers that each wait for their record, and the records that each sends in a round.
 const WRITERS: u32 = 64;
 const WRITES: u32 = 1000;
@@ -72,6 +74,24 @@ macro_rules! batches {
     };
 }
 
+/// The rate at which a pattern receives the channels in `$dir` over TCP.
+macro_rules! pattern {
+    ($netchan:ident, $dir:expr) => {{
+        let node = $netchan::Node::builder().data_dir($dir.path()).listen("127.0.0.1:0").start().await?;
+        let other = $netchan::Node::builder().start().await?;
+        let target = format!("{}/c/*", node.local_addr().ok_or("not listening")?);
+        let began = Instant::now();
+        let mut receiver = other.receiver_of(&target).from($netchan::Start::Earliest).open().await?;
+        for _ in 0..RECORDS {
+            std::hint::black_box(receiver.recv().await?.ok_or("sealed")?);
+        }
+        let rates = [rate(RECORDS, began)];
+        other.shutdown(DEADLINE).await?;
+        node.shutdown(DEADLINE).await?;
+        Ok(rates)
+    }};
+}
+
 /// The rate of writers that each wait until their record is durable, and take the channels in `$dir` in turn.
 macro_rules! awaited {
     ($netchan:ident, $dir:expr, $channels:expr) => {{
@@ -98,6 +118,21 @@ macro_rules! awaited {
         node.shutdown(DEADLINE).await?;
         Ok(rates)
     }};
+}
+
+/// Returns a directory with the channels for a pattern. The release writes them, so that both sides can read them.
+async fn matches() -> Outcome<tempfile::TempDir> {
+    let dir = tempfile::tempdir()?;
+    let node = released::Node::builder().data_dir(dir.path()).start().await?;
+    for channel in 0..MATCHES {
+        let sender = node.sender(format!("c/{channel}")).open().await?;
+        for _ in 0..RECORDS / MATCHES {
+            sender.send(RECORD).await?;
+        }
+        sender.flush().await?;
+    }
+    node.shutdown(DEADLINE).await?;
+    Ok(dir)
 }
 
 fn rate(records: u32, began: Instant) -> f64 {
@@ -159,6 +194,12 @@ async fn main() -> Outcome<()> {
             })
         };
         compare(place, ROUNDS, ["append beside send_batch with flush"], appends, flushes).await?;
+    }
+    if "pattern".starts_with(&wanted) {
+        let [our_dir, their_dir] = [matches().await?, matches().await?];
+        let ours = async || pattern!(netchan_tokio, our_dir);
+        let theirs = async || pattern!(released, their_dir);
+        compare("pattern", ROUNDS, [&format!("{MATCHES} channels")], ours, theirs).await?;
     }
     for channels in [1, 100, 10_000].into_iter().filter(|_| "awaited".starts_with(&wanted)) {
         let [our_dir, their_dir] = [tempfile::tempdir()?, tempfile::tempdir()?];
