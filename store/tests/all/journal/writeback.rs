@@ -66,6 +66,25 @@ fn a_start_or_a_repair_saves_them_although_only_a_killed_process_was_told() {
     }
 }
 
+// NC-JRN-013
+#[test]
+fn a_checkpoint_saves_them_although_only_another_program_was_told() {
+    let busy = Busy::new();
+    // The block of the next records is on the disk after this checkpoint, so it takes writes again after a failed one.
+    busy.write(10, "one");
+    busy.wait(31);
+    busy.write(10, "two");
+    // The logs close their files, and those that they open later report no error that is known.
+    busy.wait(11);
+    busy.wait(11);
+    busy.disk.lose_writeback();
+    for log in &busy.logs {
+        assert!(busy.disk.open(&segment(log, 0), Open::Write).unwrap().sync().is_err());
+    }
+    busy.store.close();
+    assert_only_in_segments(&busy.disk, &["one".to_owned(), "two".to_owned()]);
+}
+
 // NC-JRN-018
 #[test]
 fn a_log_acknowledges_nothing_after_a_failure_that_only_a_checkpoint_was_told() {
