@@ -200,7 +200,7 @@ const BUGS: [Bug; 22] = [
     Bug {
         name: TRUSTS_WRITTEN,
         cases: "publisher/NC-PUB-059",
-        symptom: "expected ERROR",
+        symptom: "instead of 1",
         edit: |frame, _| {
             if frame.arrives(PUBLISH_ACK) {
                 frame.put(0, &[2]);
