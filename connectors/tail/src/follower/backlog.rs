@@ -134,7 +134,8 @@ impl Follower {
         let added = self.logs.entry(key).or_insert_with(|| {
             Box::new(Log::new(key, Ledger { generations: vec![file.clone()], ..Ledger::default() }, None))
         });
-        (added.ledger.kind, added.ledger.path) = (Kind::Added, file.path);
+        added.ledger.kind = Kind::Added;
+        added.ledger.path = file.path;
         added
             .ledger
             .generations

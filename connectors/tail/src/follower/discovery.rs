@@ -137,7 +137,8 @@ impl Follower {
     fn revive(&mut self, dirs: &BTreeSet<PathBuf>) -> Result<Vec<Key>, Error> {
         let (disk, options) = (&*self.cx.disk, &self.cx.options);
         let is_ours = |log: &&Log| {
-            let (ledger, dir) = (&log.ledger, directory(&log.ledger.path));
+            let ledger = &log.ledger;
+            let dir = directory(&ledger.path);
             let is_given = match options.follows {
                 true if options.command.is_some() && ledger.command == options.command => {
                     !self.cx.inputs.has(&ledger.path) || !disk.exists(&ledger.path)

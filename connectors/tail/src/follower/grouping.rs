@@ -275,7 +275,8 @@ impl Follower {
     pub(super) fn announce(&mut self, key: Key) {
         let original = self.equal_log(key);
         let Some(log) = self.logs.get_mut(&key).filter(|log| log.sends()) else { return };
-        let (path, generations) = (&log.ledger.path, &log.ledger.generations);
+        let path = &log.ledger.path;
+        let generations = &log.ledger.generations;
         let is_new = log.is_first_run && !generations.iter().any(|it| it.sent.is_adopted);
         if log.terms.duty == Duty::SendIfBegun {
             if !is_new {

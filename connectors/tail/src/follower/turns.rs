@@ -223,7 +223,8 @@ impl Follower {
     /// Asks the channel about a log, unless that takes the producer from another sender. Returns true while the answer is to come.
     pub(super) fn ask(&mut self, key: Key) -> bool {
         let Some(log) = self.logs.get_mut(&key).filter(|log| !log.is_answered()) else { return false };
-        let (cx, ledger) = (&mut self.cx, &log.ledger);
+        let cx = &mut self.cx;
+        let ledger = &log.ledger;
         // Earlier releases have given some logs one producer.
         let is_taken =
             ledger.producer.and_then(|producer| cx.senders.get(&producer)).is_some_and(|other| *other != key);

@@ -135,7 +135,8 @@ enum Kin {
 }
 
 fn kin(disk: &dyn Disk, log: &Log, other: &Ledger) -> Kin {
-    let (own, path) = (&log.ledger, resolved(disk, &other.path));
+    let own = &log.ledger;
+    let path = resolved(disk, &other.path);
     let is_in_same_dir = own.directory != 0 && own.directory == other.directory;
     match own.kind {
         Kind::Added if log.terms.may_be_backup && names::is_rotation(&path, log.name()) => Kin::Backup,
