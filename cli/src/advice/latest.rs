@@ -27,7 +27,7 @@ pub(crate) enum Fields {
     Unfit,
 }
 
-/// What the records before a channel's current value have shown.
+/// A finding in the records before a channel's current value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Earlier {
     OtherKey,

@@ -1,4 +1,4 @@
-//! What the program tells its user when a command may not do what was meant.
+//! Warnings and hints for a command that may not do what its user meant.
 //!
 //! Everything here is pure. A command finds the facts, a function here chooses the [`Notice`](crate::terminal::status::Notice)s, and the
 //! command shows them.
@@ -31,7 +31,7 @@ pub(crate) mod work;
 
 use std::path::Path;
 
-/// What a command has found at a path.
+/// The type of the file at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PathKind {
     Missing,

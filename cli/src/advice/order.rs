@@ -96,14 +96,14 @@ fn command(args: &args::Send, channel: Option<&Path>) -> String {
     words.join(" ")
 }
 
-/// Whether a FILE is written as a channel of another node.
+/// Returns true if a FILE argument has the form of a remote channel.
 fn is_address(file: &Path) -> bool {
     let text = file.to_string_lossy();
     let is_place = text.starts_with('@') && text.contains('/');
     is_place || text.parse::<Target>().is_ok_and(|target| target.remote.is_some())
 }
 
-/// Whether a FILE is written as no channel is, or looks more like a file than `channel`.
+/// Returns true if a FILE argument cannot be a channel, or looks more like a file than `channel`.
 fn is_surely_a_file(file: &Path, channel: &Path) -> bool {
     let is_path = |path: &Path| path.is_absolute() || path.starts_with(".") || path.starts_with("..");
     file == Path::new("-")

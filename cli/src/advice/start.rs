@@ -13,7 +13,7 @@ use crate::terminal::status::Notice;
 /// While a cursor is this new, somebody may be trying filters with it. Later a job that finds nothing is to be silent.
 const TRIAL_TIME: Duration = Duration::from_secs(600);
 
-/// What is known about the start of a run.
+/// The facts that decide the advice about a run's start position.
 pub(crate) struct RunStart<'a> {
     args: &'a args::Recv,
     /// No option names a start, so a first run receives only new records.
