@@ -26,6 +26,12 @@ impl TestDir {
         TestDir { dir: tempfile::tempdir().unwrap(), listens: false }
     }
 
+    /// It is in memory where the system allows that, so the syncs of other tests do not slow it down.
+    pub(crate) fn in_memory() -> TestDir {
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        TestDir { dir: dir.unwrap(), listens: false }
+    }
+
     /// Its programs listen where their configuration or the default says.
     pub(crate) fn listening() -> TestDir {
         TestDir { listens: true, ..TestDir::new() }

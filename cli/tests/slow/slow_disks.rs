@@ -2,9 +2,9 @@
 
 use crate::program::{Output, Process, TestDir, has_line_with, is_missing, wait_until};
 
-/// The directory, unless the test must be skipped.
+/// The directory, unless the test must be skipped. On a busy disk, real stalls would mix with those that a test makes.
 fn dir() -> Option<TestDir> {
-    (!is_missing("strace") && !is_missing("curl")).then(TestDir::new)
+    (!is_missing("strace") && !is_missing("curl")).then(TestDir::in_memory)
 }
 
 fn run(dir: &TestDir, script: &str) -> Output {
@@ -46,8 +46,8 @@ fn kill_a_node_with(dir: &TestDir, channels: usize) {
 fn a_sync_that_hangs_shows_everywhere_and_a_stop_says_that_it_gives_up() {
     let Some(dir) = dir() else { return };
     run(&dir, "echo one | netchan send x").success();
-    let (mut node, url) = serve(&dir, "40s");
-    assert!(get(&dir, &format!("{url}/ready")).ends_with(" 200"));
+    let (mut node, url) = serve(&dir, "60s");
+    wait_until("readiness", || get(&dir, &format!("{url}/ready")).ends_with(" 200").then_some(()));
     let _sender = dir.spawn_command(dir.shell("exec netchan send x <<<two"));
 
     node.wait_for_line("the disk is stalled");
