@@ -109,7 +109,8 @@ impl<Rt: Runtime> Node<Rt> {
     /// connections on to the holder; [`local_addr`](Self::local_addr) is `None` if the address is in use.
     ///
     /// A [shared](crate::NodeBuilder::shared) node takes the directory by itself when it uses a channel of this
-    /// machine. Call this again and again to take it soon after the other program has ended.
+    /// machine, or if it is to [listen](crate::NodeBuilder::listen) or has a bucket. A [standby](crate::NodeBuilder::standby)
+    /// calls this again and again, to take it soon after the other program has ended.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] without a data directory, or for an address that needs a token; errors of the disk

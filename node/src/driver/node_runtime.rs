@@ -272,6 +272,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if runtime.node().cluster().is_none() && !joins_later {
             runtime.join_cluster(&runtime.node())?;
         }
+        if runtime.settings.data_dir.is_some() && runtime.settings.takes_over_unasked() {
+            runtime.take_over_later();
+        }
         Ok(runtime)
     }
 

@@ -120,6 +120,27 @@ fn channels_cursors_groups_and_producers_come_back<Rt: TestRuntime>() {
     assert_eq!(Rt::wait(|| node.bucket_status("")).unwrap(), None);
 }
 
+fn a_shared_node_without_handles_takes_over_to_listen_or_to_upload<Rt: TestRuntime>() {
+    let root = tempdir().unwrap();
+    let client = start(Node::<Rt>::builder());
+    for has_bucket in [false, true] {
+        let shared = || {
+            let builder = at::<Rt>(&root, "a").shared(true);
+            start(if has_bucket { builder.bucket(Way::to(&root)) } else { builder })
+        };
+        let old = shared();
+        send::<Rt>(&Rt::wait(|| old.sender("app").open()).unwrap(), "1");
+        let new = shared();
+        assert_eq!(new.local_addr(), None);
+        Rt::wait(|| old.shutdown(Duration::from_secs(60))).unwrap();
+        if has_bucket {
+            Rt::wait(|| new.wait_until_owner()).unwrap();
+        }
+        wait_until(|| new.local_addr().is_some() && Rt::wait(|| client.info(app(&new))).is_ok());
+        Rt::wait(|| new.shutdown(Duration::from_secs(60))).unwrap();
+    }
+}
+
 /// NC-STA-013
 fn a_follower_refuses_clients_until_it_takes_over<Rt: TestRuntime>() {
     let root = tempdir().unwrap();
@@ -198,6 +219,7 @@ macro_rules! on_each_runtime {
 
 on_each_runtime!(
     channels_cursors_groups_and_producers_come_back,
+    a_shared_node_without_handles_takes_over_to_listen_or_to_upload,
     a_follower_refuses_clients_until_it_takes_over,
     clients_outlast_an_owner_that_is_cut_off_and_replaced,
     a_dropped_node_frees_its_directory

@@ -25,11 +25,13 @@ use crate::wake::lock;
 
 /// A node that starts tries the directory this often. A dropped node closes it within milliseconds, and the program waits meanwhile.
 const START_PAUSE: Duration = Duration::from_millis(2);
-/// A borrower looks for a standby this often, since that is only a locked file and wakes nobody. Each look wakes an idle program.
+/// A node looks this often for a standby or for the end of the holder, since a locked file wakes nobody. Each look wakes an idle program.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Connections may take this long to finish before a return. With the time that is left to the standby, it stays below the time that
 /// requests wait.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
+/// A node that has failed to take over tries again after this time. Each try locks the directory, and may recover it.
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 impl Settings {
     pub(super) fn role(&self) -> Role {
@@ -44,6 +46,12 @@ impl Settings {
 
     pub(crate) fn borrows(&self) -> bool {
         self.role() == Role::Borrower
+    }
+
+    /// Returns true if the node serves peers or a bucket, and so needs the directory even while it has no handle. A standby's
+    /// program asks for the directory itself.
+    pub(super) fn takes_over_unasked(&self) -> bool {
+        self.shared && !self.guest && !self.standby && (self.must_listen || self.bucket.is_some())
     }
 }
 
@@ -77,6 +85,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.data_dir()?;
         let attempt = |runtime: Arc<Self>| runtime.take_directory()?.map(Ok);
         repeat(Arc::downgrade(self), Duration::ZERO, POLL_PAUSE, attempt).await?
+    }
+
+    /// Has a task take the directory when its holder ends.
+    pub(super) fn take_over_later(self: &Arc<Self>) {
+        if !self.keeps_directory() {
+            self.spawn_until_shutdown(take_when_free(Arc::downgrade(self)));
+        }
     }
 
     /// See [`Node::check_directory`](crate::Node::check_directory).
@@ -200,6 +215,25 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.directory.custody(|custody| custody.returned(now));
         // The id belongs to the directory, so a member goes on under another one.
         closed.and(self.join_cluster(&node))
+    }
+}
+
+/// Ends once the node has had the directory. From then on it listens, and each peer makes it look for the holder.
+async fn take_when_free<Rt: Runtime>(weak: Weak<NodeRuntime<Rt>>) {
+    let attempt = |runtime: Arc<NodeRuntime<Rt>>| match runtime.stage() {
+        Stage::Running => match ready!(runtime.take_directory()?) {
+            Some(_holder) => Poll::Pending,
+            None => Poll::Ready(Ok::<(), Error>(())),
+        },
+        _ => Poll::Ready(Ok(())),
+    };
+    let mut delay = LOOK_INTERVAL;
+    while let Ok(Err(error)) = repeat(weak.clone(), delay, LOOK_INTERVAL, attempt).await {
+        // The node with the bucket may be restarting, and this one has no bucket to take its place.
+        if error.kind() != ErrorKind::NeedsBucket {
+            tracing::warn!(%error, "cannot take over the data directory; retrying");
+        }
+        delay = FAILURE_PAUSE;
     }
 }
 
