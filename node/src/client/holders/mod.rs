@@ -19,7 +19,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::retirement::Retirements;
 use netchan_proto::{ChannelName, CursorName, Holder, Instant, NodeId, Pattern, Position, Start};
 
 use self::commits::Commit;
@@ -46,7 +45,6 @@ pub struct HoldersCore {
     reports_deletions: bool,
     /// It continues at the positions of an earlier run.
     resumes: bool,
-    retirements: Arc<Retirements>,
     /// Nodes that have retired and stopped, and still have a part or positions.
     to_forget: BTreeMap<NodeId, Holder>,
     events: Events,
@@ -93,7 +91,6 @@ impl HoldersCore {
             trailing_cursor: None,
             reports_deletions: false,
             resumes: saved.is_some(),
-            retirements: Arc::default(),
             to_forget: BTreeMap::new(),
             events: Events::new(&options.pattern, Source::Receiver),
             logs: Arc::new(Mutex::new(Logs::new(saved.unwrap_or_default()))),
@@ -167,7 +164,7 @@ impl HoldersCore {
 
     /// Continues from `start` in all logs, also after the end or an error.
     pub fn seek(&mut self, start: Start, now: Instant) {
-        *lock(&self.logs) = Logs::default();
+        lock(&self.logs).forget_all();
         (self.options.start, self.start) = (start, Some(start));
         (self.is_closing, self.has_ended, self.failure) = (!self.options.follow, false, None);
         self.errors.retain(|error| error.kind().is_deletion_report());

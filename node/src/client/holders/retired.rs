@@ -18,8 +18,11 @@ const MAX_NAMED: usize = 16;
 impl HoldersCore {
     /// Sets the notices that the next [`set_nodes`](Self::set_nodes) goes by.
     pub(crate) fn set_retirements(&mut self, retirements: Arc<Retirements>) {
-        lock(&self.logs).retirements = Arc::clone(&retirements);
-        self.retirements = retirements;
+        lock(&self.logs).retirements = retirements;
+    }
+
+    fn retirements(&self) -> Arc<Retirements> {
+        Arc::clone(&lock(&self.logs).retirements)
     }
 
     pub(super) fn find_retired(&mut self, nodes: &[Listed]) {
@@ -27,7 +30,7 @@ impl HoldersCore {
         let saved = logs.saved.entries().filter_map(|(holder, ..)| holder);
         let known = saved.chain(self.parts.iter().map(|part| &part.listed.holder));
         self.to_forget = known
-            .filter(|holder| self.retirements.has_ended(holder.node()))
+            .filter(|holder| logs.retirements.has_ended(holder.node()))
             .filter(|holder| nodes.iter().all(|listed| listed.holder.node() != holder.node()))
             .map(|holder| (holder.node(), holder.clone()))
             .collect();
@@ -52,7 +55,7 @@ impl HoldersCore {
             self.uncommitted.remove(&node);
             self.may_have_matched = true;
             let mut positions = self.take_positions(&holder);
-            let missed = match self.retirements.get(node) {
+            let missed = match self.retirements().get(node) {
                 // Without a position, an earlier run may have read the node to its end.
                 Some(State::Retired { .. })
                     if positions.is_empty() && (self.has_cursor() || !was_running) =>
@@ -99,7 +102,7 @@ impl HoldersCore {
     /// Returns true if a node that has retired had a matching channel. The pattern is then no mistake.
     pub(super) fn has_matched_retired(&self) -> bool {
         let selects = self.selects();
-        self.retirements.states().any(|state| match state {
+        self.retirements().states().any(|state| match state {
             State::Retired { logs, .. } => logs.iter().any(|log| selects(&log.channel)),
             State::Gone | State::Back { .. } => false,
         })

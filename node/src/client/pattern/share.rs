@@ -34,6 +34,11 @@ impl Logs {
         Logs { saved, ..Logs::default() }
     }
 
+    /// Forgets all logs and positions. The notices of retired nodes still hold.
+    pub(crate) fn forget_all(&mut self) {
+        *self = Logs { retirements: Arc::clone(&self.retirements), ..Logs::default() };
+    }
+
     pub(crate) fn remember_dropped(&mut self, position: Position) {
         if self.dropped.len() == MAX_MATCHES {
             self.dropped.pop_front();
