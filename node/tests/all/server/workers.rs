@@ -520,6 +520,18 @@ fn streams_end_when_the_group_s_cursor_is_moved_deleted_or_taken() {
     }
 }
 
+/// NC-WRK-101
+#[test]
+fn a_caller_is_told_that_its_channel_was_deleted() {
+    let node = TestNode::new();
+    node.log("jobs");
+    let mut link = Link::new(&node);
+    let caller = call(&mut link, "workers");
+    node.core.delete(&name("jobs")).unwrap();
+    link.pump();
+    assert_eq!(link.stream_error(caller.id()).unwrap().code, ErrorCode::DELETED);
+}
+
 /// NC-WRK-034
 #[test]
 fn a_channel_that_was_created_again_has_only_new_jobs() {
