@@ -13,7 +13,7 @@ use netchan_pipeline::{Error, Selection};
 use netchan_proto::Partitions;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::args;
 use crate::commands::kept_settings;
@@ -29,6 +29,9 @@ use crate::terminal::units::counted;
 
 /// The copy of a record of this age has a time that may mislead.
 const OLD: Duration = Duration::from_secs(60);
+
+/// The pause between two attempts to reach a node.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
@@ -134,6 +137,7 @@ async fn copy_whole(
         );
     }
     let count = Partitions::new(u16::try_from(count)?)?;
+    wait_for_node(&nodes.destination, &to, args, status).await?;
     kept_settings::apply(&nodes.destination, &to, &args.keeping, Some(count.get()), status).await?;
     nodes.destination.create(to.to_string(), Settings::default().partitions(Some(count))).await?;
     let mut args = args.clone();
@@ -153,12 +157,29 @@ async fn copy_whole(
     Ok(exit)
 }
 
+fn timeout(target: &Target, args: &args::Copy) -> ConnectTimeout {
+    ConnectTimeout::new(&target.to_string(), args.wait, !args.follow, args.follow)
+        .local(target.remote.is_none())
+}
+
+/// Waits for the node of a channel for as long as a sender would. A request gives up at once.
+async fn wait_for_node(node: &Node, target: &Target, args: &args::Copy, status: Status) -> Result<()> {
+    let mut limit = timeout(target, args);
+    loop {
+        let why = match node.info(target.to_string()).await {
+            Err(error) if error.is_retryable() => error,
+            _ => return Ok(()),
+        };
+        limit.see(&netchan::Event::Lost { why, retry_in: RETRY_PAUSE }, Instant::now());
+        tokio::select! {
+            error = limit.expired(status) => return Err(error),
+            () = sleep(RETRY_PAUSE) => {}
+        }
+    }
+}
+
 async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: Status) -> Result<Exit> {
-    let timeout = |target: &Target| {
-        ConnectTimeout::new(&target.to_string(), args.wait, !args.follow, args.follow)
-            .local(target.remote.is_none())
-    };
-    let (mut limit, mut exit) = (timeout(&from), Exit::Done);
+    let (mut limit, mut exit) = (timeout(&from, &args), Exit::Done);
     let mut options = Options::new(from.clone(), to.clone());
     (options.follows, options.appends, options.settings) =
         (args.follow, args.append, args.keeping.settings());
@@ -178,7 +199,7 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
     };
     let copied = tokio::select! {
         copied = copying => copied?,
-        Err(error) = watch_connection(&sender, timeout(&to), to.to_string(), status) => return Err(error),
+        Err(error) = watch_connection(&sender, timeout(&to, &args), to.to_string(), status) => return Err(error),
     };
     status.say(format_args!(
         "{} copied from {from} to {}: durable",
@@ -217,11 +238,9 @@ async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -
         apply_settings(&nodes.destination, &sender, &to, args, status).await?;
         collector.run().await.map_err(with_options)
     };
-    let timeout =
-        ConnectTimeout::new(&args.to, args.wait, !args.follow, args.follow).local(to.remote.is_none());
     let records = tokio::select! {
         records = copying => records?,
-        Err(error) = watch_connection(&sender, timeout, to.to_string(), status) => return Err(error),
+        Err(error) = watch_connection(&sender, timeout(&to, args), to.to_string(), status) => return Err(error),
     };
     status.say(format_args!(
         "{} copied from {} to {}: durable",

@@ -12,6 +12,7 @@ use super::close_notes::close_notes;
 use super::files::{check_formats, segment_bytes};
 use super::repair_log::{Repair, RepairReport, RepairStep};
 use super::repair_segments::LogRepair;
+use super::verify::stands_for;
 use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
 use crate::journal::{self, Damage, Journal, Overlay};
@@ -57,7 +58,7 @@ pub fn repair(
     let disk = overlay.as_ref().map_or(disk, |overlay| overlay);
     let mut logs = find_logs(disk)?;
     for name in names {
-        if !logs.iter().any(|log| log.name.as_ref() == Some(name)) {
+        if !logs.iter().flat_map(|log| &log.name).any(|log| stands_for(name, log)) {
             return Err(StoreError::NoChannel { name: name.clone() });
         }
     }
@@ -73,7 +74,8 @@ pub fn repair(
             each(node);
         }
     } else {
-        logs.retain(|log| log.name.as_ref().is_some_and(|name| names.contains(name)));
+        let is_named = |log: &ChannelName| names.iter().any(|name| stands_for(name, log));
+        logs.retain(|log| log.name.as_ref().is_some_and(is_named));
     }
     // Before the state log is repaired, which may lose some of the notes.
     let notes = close_notes(disk).map_err(failed("reading", "state"))?;

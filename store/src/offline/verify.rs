@@ -24,7 +24,7 @@ use crate::meta::{self, Meta, join};
 use crate::store::directory::is_marked;
 
 /// Reads and checks the logs of the channels `names`, or all logs and the state log if it is empty. Calls `each` with the report of
-/// every log, and `progress` while it reads.
+/// every log, and `progress` while it reads. The name of a channel stands for its partitions too.
 ///
 /// ```
 /// use netchan_store::disk::SimDisk;
@@ -113,11 +113,21 @@ fn find_logs(disk: &dyn Disk, names: &[ChannelName]) -> io::Result<Vec<(Option<C
         let others = nameless.into_iter().chain(["state".to_owned()]).map(|dir| (None, dir));
         return Ok(named.chain(others).collect());
     }
-    let find = |name: &ChannelName| match dirs.get(name) {
-        Some(dir) => Ok((Some(name.clone()), dir.clone())),
-        None => Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no channel {name}"))),
-    };
-    names.iter().map(find).collect()
+    let mut found = Vec::new();
+    for name in names {
+        let before = found.len();
+        let own = dirs.iter().filter(|(log, _)| stands_for(name, log));
+        found.extend(own.map(|(log, dir)| (Some(log.clone()), dir.clone())));
+        if found.len() == before {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("there is no channel {name}")));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns true if `log` is the channel `name`, or one of its partitions.
+pub(super) fn stands_for(name: &ChannelName, log: &ChannelName) -> bool {
+    log == name || log.base() == *name
 }
 
 /// The channel's name in the head of a segment, for a channel without an intact meta file.

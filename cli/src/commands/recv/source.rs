@@ -69,7 +69,7 @@ fn check_pattern(args: &args::Recv) -> Result<bool> {
     }
     if args.files {
         bail!(
-            "--files works for one channel: give its NAME, or leave out --files to get a file for each channel"
+            "--files works for one channel or partition: give its NAME or NAME@0, or leave out --files to get a file for each channel"
         );
     }
     let has_one_output = args.exec.is_none() && args.folder().is_none();

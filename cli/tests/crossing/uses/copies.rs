@@ -9,6 +9,7 @@ use crate::world::{End, Outcome, World, records_in};
 pub(super) const USES: &[Use] = &[
     of(&["copy"], "copy", copy),
     of(&["copy"], "copy a pattern", push),
+    of(&["copy"], "copy to a node that starts later", copy_to_late_node),
     of(&["load"], "load", load),
     of(&["bridge"], "bridge out and in", bridge),
     of(&["restore"], "restore", restore),
@@ -30,6 +31,18 @@ fn push(world: &mut World) -> Outcome {
     let hub = world.fresh("hub");
     let line = format!("up; netchan copy {} $AT/{hub}/ --cursor {hub}", pattern_of(world));
     world.copy_in_two_runs(&line, |world| world.check_channel(&format!("'{hub}/**'")))
+}
+
+fn copy_to_late_node(world: &mut World) -> Outcome {
+    let dir = world.fresh("late");
+    world.must(&format!(
+        ": >said; netchan copy x $HOST:14749/y --wait 50s 2>said & copier=$!; soon grep -q retrying said
+         command netchan serve --data-dir {dir} --listen $HOST:14749 2>/dev/null & late=$!"
+    ))?;
+    let copied = world.run_after_truncation("wait $copier; code=$?; cat said >&2; (exit $code)");
+    world.must("kill $late; wait $late")?;
+    copied?;
+    world.check_channel(&format!("y --data-dir {dir}"))
 }
 
 fn load(world: &mut World) -> Outcome {

@@ -5,6 +5,7 @@
 //! `End::Senseless` with the reason. A command that has nothing to do with channels goes into [`WITHOUT_CHANNELS`] instead.
 
 mod administration;
+mod backups;
 mod copies;
 mod http;
 mod jobs;
@@ -32,6 +33,7 @@ pub(crate) fn all() -> Vec<Use> {
         writing::USES,
         reading::USES,
         copies::USES,
+        backups::USES,
         jobs::USES,
         administration::USES,
         nodes::USES,

@@ -90,11 +90,13 @@ fn doctor(world: &mut World) -> Outcome {
 }
 
 fn verify(world: &mut World) -> Outcome {
-    world.must("netchan verify").map(drop)
+    world.must("netchan verify && netchan verify x").map(drop)
 }
 
 fn repair(world: &mut World) -> Outcome {
-    let reports = values_in(&world.must("down; netchan repair --json; code=$?; up; (exit $code)")?);
+    let reports = values_in(
+        &world.must("down; netchan repair x --json && netchan repair --json; code=$?; up; (exit $code)")?,
+    );
     let steps: Vec<_> = reports.iter().flat_map(|report| report["steps"].as_array()).flatten().collect();
     world.expect("the steps of a repair without damage", steps, Vec::new())
 }

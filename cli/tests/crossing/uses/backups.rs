@@ -1,0 +1,79 @@
+//! Readers that keep their position while the node goes back to a backup.
+
+use super::reading::pattern_of;
+use super::{Use, of};
+use crate::model::Record;
+use crate::world::{End, Outcome, World, records_in, sorted};
+
+pub(super) const USES: &[Use] = &[
+    of(&["recv"], "recv --output across a roll-back", into_file),
+    of(&["recv"], "recv --files across a roll-back", into_files),
+    of(&["recv"], "recv --all across a roll-back", collect),
+    of(&["copy"], "copy across a roll-back", copy),
+    of(&["copy"], "copy a pattern across a roll-back", push),
+];
+
+/// Each partition gets at least one of these keys.
+const KEYS: [&str; 4] = ["ann", "bob", "cid", "dan"];
+
+fn into_file(world: &mut World) -> Outcome {
+    let file = world.fresh("output");
+    across_roll_back(world, &format!("all x --position {file}.at --output {file}"), &format!("cat {file}"))
+}
+
+fn into_files(world: &mut World) -> Outcome {
+    let dir = world.fresh("files");
+    let line = format!("all x --position {dir}.at --output {dir}/ --files");
+    let print = format!("find {dir} -name '.*' -prune -o -type f -exec jq -c . {{}} +");
+    across_roll_back(world, &line, &print)
+}
+
+fn collect(world: &mut World) -> Outcome {
+    let file = world.fresh("output");
+    let line = format!("up; all x --all --join $AT --position {file}.at --output {file}");
+    across_roll_back(world, &line, &format!("cat {file}"))
+}
+
+fn copy(world: &mut World) -> Outcome {
+    let dir = world.fresh("copy");
+    let line = format!("netchan copy x y --to-data-dir {dir}");
+    across_roll_back(world, &line, &format!("all y --data-dir {dir}"))
+}
+
+fn push(world: &mut World) -> Outcome {
+    let dir = world.fresh("hub");
+    let line = format!("up; netchan copy $AT/{} hub/ --append --data-dir {dir}", pattern_of(world));
+    across_roll_back(world, &line, &format!("all 'hub/**' --data-dir {dir}"))
+}
+
+/// Runs a reader before and after the node loses records that it has read. `print` prints the records that the reader has.
+///
+/// The reader must report the roll-back once, by the exit code 4, and have each record that replaces the lost ones once.
+fn across_roll_back(world: &mut World, reader: &str, print: &str) -> Outcome {
+    if world.model.is_sealed {
+        return Err(End::Senseless("a sealed channel is the same as its backup"));
+    }
+    let backup = world.fresh("backup");
+    let model = world.model.clone();
+    world.must(&format!("down && mkdir -p bucket {backup} && cp -a data bucket {backup} && up"))?;
+    send_to_each_partition(world)?;
+    let first_run = world.run_after_truncation(reader);
+    world.must(&format!("down && rm -r data bucket && mv {backup}/* . && up"))?;
+    world.model = model;
+    first_run?;
+
+    let replacements = send_to_each_partition(world)?;
+    world.operate()?;
+    let said = world.shell.run(reader);
+    world.expect(&format!("the exit code after {:?}", said.stderr), said.code, 4)?;
+    world.must(reader)?;
+    let mut kept = records_in(&world.must(print)?);
+    kept.retain(|record| replacements.contains(record));
+    world.expect("the records after the roll-back", sorted(kept), replacements)
+}
+
+fn send_to_each_partition(world: &mut World) -> Outcome<Vec<Record>> {
+    let records = KEYS.map(|key| world.draft(key));
+    world.send(&records)?;
+    Ok(records.into())
+}
