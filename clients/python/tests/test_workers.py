@@ -1,4 +1,5 @@
 import asyncio
+import json
 import signal
 import sys
 import threading
@@ -123,6 +124,19 @@ def test_a_call_gets_a_result_a_failure_or_a_timeout(api, target, in_memory):
         running.result()
 
 
+def test_a_call_that_waits_fails_when_its_channel_is_deleted(api, node, target):
+    fill(target, [])
+    with api.Caller(target) as caller:
+        waiting = background(caller.call, "job")
+        with netchan.Receiver(target, start="earliest") as jobs:
+            jobs.recv()
+        node.command("rm", target, "--yes")
+        with pytest.raises(netchan.Refused, match="deleted"):
+            waiting.result()
+        with pytest.raises(netchan.Refused, match="deleted"):
+            caller.call("another")
+
+
 def test_a_stored_call_outlives_the_node_and_one_in_memory_fails(api, node, target):
     begun, restarted = threading.Semaphore(0), threading.Event()
 
@@ -192,3 +206,29 @@ def test_a_job_that_a_stop_interrupts_loses_no_attempt_and_one_that_exits_does(t
     assert attempts == [1, 1, 1, 1, 1]
     with netchan.Receiver(f"{target}.dead", start="earliest") as dead:
         assert dead.recv().payload == b"job"
+
+
+def test_jobs_on_their_way_to_a_cancelled_worker_lose_no_attempt(node, target):
+    def count(field):
+        groups = json.loads(node.command("info", target, "--json")).get("groups", [])
+        return sum(group[field] for group in groups)
+
+    async def handle(job):
+        return None
+
+    async def cancel():
+        worker = netchan.aio.Worker(target)
+        running = asyncio.create_task(worker.run(handle, concurrency=4))
+        await asyncio.to_thread(until, lambda: count("done") == 1 and worker._session.delivered)
+        # These calls block the loop, so the worker has not read the jobs when it is cancelled.
+        fill(target, numbers(3))
+        until(lambda: count("open") == 3)
+        running.cancel()
+        await asyncio.wait([running])
+
+    fill(target, ["first"])
+    asyncio.run(cancel())
+    fill(target, [], seal=True)
+    attempts = []
+    netchan.Worker(target).run(lambda job: attempts.append(job.attempt))
+    assert attempts == [1, 1, 1]

@@ -176,9 +176,13 @@ class Worker(WorkerBase, OnLoop[WorkerSession]):
 
         self._session.start(concurrency)
         try:
-            async with self, asyncio.TaskGroup() as tasks:
-                for _ in range(concurrency):
-                    tasks.create_task(work())
+            async with self:
+                try:
+                    async with asyncio.TaskGroup() as tasks:
+                        for _ in range(concurrency):
+                            tasks.create_task(work())
+                finally:
+                    self.stop()
         except Closed:
             if self._session.error:  # else it was stopped before the node answered
                 raise

@@ -144,7 +144,9 @@ class WorkerSession(MessageSession):
 
     @property
     def delivered(self) -> bool:
-        return not (self._unsent or self._unsettled)
+        # Until the node ends the stream, jobs may be on their way. They lose an attempt unless they go back.
+        awaits_end = self._draining and self._is_open() and not self.finished
+        return not (self._unsent or self._unsettled or awaits_end)
 
     def start(self, room: int) -> None:
         """Ask for jobs, of which `room` run at the same time."""
