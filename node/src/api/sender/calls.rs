@@ -243,7 +243,8 @@ impl Sender {
     /// # Errors
     /// [`ErrorKind::JobFailed`] if it has failed too often, the channel has refused it, or its result is gone; [`ErrorKind::TimedOut`];
     /// [`ErrorKind::Unreachable`] if the connection was lost and the job is not [stored](Call::in_memory): whether it is done
-    /// is unknown then. A stored job is found again, and its result returned, also after a restart of the node.
+    /// is unknown then. A stored job is found again, also after a restart of the node. Only a result that was on its way when the
+    /// connection was lost or the call timed out is gone.
     ///
     /// ```
     /// # async fn example(jobs: netchan_node::Sender) -> Result<(), netchan_node::Error> {
