@@ -45,12 +45,18 @@ impl Log {
 impl LogCore {
     /// Bytes of all segments, of the newest up to its visible end. May read the lengths of closed ones.
     pub(crate) fn bytes(&self) -> u64 {
+        self.segment_lengths().sum()
+    }
+
+    /// The bytes of each segment, newest first. May read the lengths of closed ones.
+    pub(super) fn segment_lengths(&self) -> impl Iterator<Item = u64> {
         let (segments, visible_pos) = {
             let state = locked(&self.state);
             (state.segments.clone(), state.visible_pos)
         };
-        let closed = segments.split_last().map_or(&[][..], |(_, closed)| closed);
-        self.bytes_of(closed) + visible_pos
+        let closed = segments.into_iter().rev().skip(1);
+        std::iter::once(visible_pos)
+            .chain(closed.map(|segment| segment.closed_len(&*self.env.disk).unwrap_or(0)))
     }
 
     /// The size at which the log begins its next segment, if it has these options.

@@ -61,6 +61,7 @@ impl Log {
         let changed = settings.apply_to(&before);
         let options = LogOptions { retention: changed.retention, compression: changed.compression, ..before };
         let options = size_limits::changed(&before, options)?;
+        size_limits::check_segments(&before, &options, log.segment_lengths())?;
         let (retention, compression) = (options.retention, options.compression);
         let start = locked(&log.state).start;
         log.write_meta(options, start)?;

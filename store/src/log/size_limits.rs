@@ -9,6 +9,7 @@ use crate::{LogOptions, Retention, StoreError, WhenFull};
 
 pub(crate) const ONLY_CLEANING: &str = "a channel with `--keys latest` removes its old records itself, and cannot have limits of retention or be truncated";
 pub(crate) const LATEST_IS_FIXED: &str = "`--keys latest` is fixed when a channel is created";
+const MIB: u64 = 1 << 20;
 
 /// Checks that a log with these options can remove its oldest segment before it has reached its ceiling.
 ///
@@ -75,11 +76,57 @@ pub(crate) fn changed(before: &LogOptions, mut after: LogOptions) -> Result<LogO
 /// # Errors
 /// [`StoreError::Limits`].
 fn check_change(before: &LogOptions, after: &LogOptions) -> Result<(), StoreError> {
+    if has_same_sizes(before, after) { Ok(()) } else { check(after) }
+}
+
+fn has_same_sizes(before: &LogOptions, after: &LogOptions) -> bool {
     let sizes = |options: &LogOptions| {
         let Retention { max_bytes, keep_bytes, ceiling, when_full, .. } = options.retention;
         (max_bytes, keep_bytes, ceiling, when_full)
     };
-    if sizes(before) == sizes(after) { Ok(()) } else { check(after) }
+    sizes(before) == sizes(after)
+}
+
+/// Checks new limits against the segments that a log has, whose `lengths` come newest first. Those of earlier limits may be larger than
+/// [`check`] assumes.
+///
+/// # Errors
+/// [`StoreError::Limits`].
+pub(super) fn check_segments(
+    before: &LogOptions,
+    after: &LogOptions,
+    lengths: impl Iterator<Item = u64>,
+) -> Result<(), StoreError> {
+    let Retention { max_bytes: Some(kept), ceiling: Some(ceiling), max_age: None, when_full, .. } =
+        after.retention
+    else {
+        return Ok(());
+    };
+    if when_full == WhenFull::TrimOldest || has_same_sizes(before, after) {
+        return Ok(());
+    }
+    let mut newer = 0;
+    let mut largest = 0;
+    for length in lengths {
+        // This segment and the older ones can go at once.
+        if newer >= kept {
+            break;
+        }
+        newer += length;
+        largest = largest.max(length);
+    }
+    let segment = part_of_limits(after).max(BATCH_TARGET as u64);
+    let needed = kept.saturating_add(largest).saturating_add(segment);
+    if largest <= 2 * segment || needed <= ceiling {
+        return Ok(());
+    }
+    // A higher ceiling can make the segments larger, up to an eighth of what is kept.
+    let least = needed.saturating_add(kept / 8).saturating_add(MIB) / MIB * MIB;
+    let advice = format!(
+        "it has a larger segment from before, so use --ceiling {} or more until that is gone",
+        in_units(least)
+    );
+    Err(StoreError::Limits { option: "--keep-size", kept, ceiling, advice })
 }
 
 /// Other values with which a log does not fill up for good: the largest to keep below this ceiling, if there is one, and the smallest

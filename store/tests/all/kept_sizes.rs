@@ -1,6 +1,7 @@
 //! How much a log keeps that was asked to keep little, with the segment size that nobody has set.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::rig::*;
 use netchan_proto::{AsRecord, Durability, Offset, Partitions, Timestamp};
@@ -191,6 +192,37 @@ fn a_change_to_limits_that_contradict_each_other_changes_nothing() {
         assert!(scene.store.create_partitioned(&name("parts"), count, &options).is_err());
     }
     assert_eq!(scene.store.partitions(&name("parts")), None);
+}
+
+// NC-ADM-039
+#[test]
+fn limits_that_an_older_segment_would_block_are_refused_and_the_advised_ones_work() {
+    let scene = with(Retention::default());
+    scene.send(200, 100_000);
+    let limits =
+        |ceiling| Retention { max_bytes: Some(4 * MIB), ceiling: Some(ceiling), ..Retention::default() };
+    let error = scene.log.set_retention(limits(22 * MIB)).unwrap_err().to_string();
+    assert!(error.contains("use --ceiling 25M or more"), "{error}");
+    scene.log.set_retention(limits(25 * MIB)).unwrap();
+    scene.send(200, 100_000);
+    scene.log.set_retention(limits(8 * MIB)).unwrap();
+    scene.send(200, 100_000);
+    assert_eq!(scene.log.durable(), Offset(600));
+}
+
+// NC-DSK-082
+#[test]
+fn the_last_records_of_a_sealed_log_expire_too() {
+    let scene = with(Retention { max_age: Some(Duration::from_secs(5)), ..Retention::default() });
+    scene.send(10, 100_000);
+    scene.log.seal().unwrap();
+    scene.wait();
+    assert_eq!(scene.records(), 10);
+    for _ in 0..3 {
+        scene.wait();
+    }
+    assert_eq!((scene.records(), scene.log.sealed_at()), (0, Some(Offset(10))));
+    assert!(scene.log.info().bytes < 100_000);
 }
 
 // NC-DSK-086
