@@ -106,7 +106,7 @@ impl<Rt: Runtime> Node<Rt> {
 
     /// Takes the data directory if no program holds it, and returns whether this one does. If another program
     /// holds it, this node listens on its [address](crate::NodeBuilder::listen) all the same, and passes
-    /// connections on to the holder; [`local_addr`](Self::local_addr) is `None` if the address is in use.
+    /// connections on to the holder; [`local_addr`](Self::local_addr) is `None` until the address is free.
     ///
     /// A [shared](crate::NodeBuilder::shared) node takes the directory by itself when it uses a channel of this
     /// machine, or if it is to [listen](crate::NodeBuilder::listen) or has a bucket. A [standby](crate::NodeBuilder::standby)

@@ -161,3 +161,21 @@ fn a_node_closes_its_port_only_after_the_jobs_of_remote_workers() {
         assert_eq!(holder.groups("jobs").unwrap()[0].done, 1);
     }
 }
+
+#[test]
+fn a_new_version_gets_the_port_of_the_old_one_beside_a_standby() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address().to_string();
+    let _standby = take_over(shared::<Std>(dir.path()));
+    let [old, new] = [(); 2].map(|()| {
+        let node = shared::<Std>(dir.path()).listen(&address).start().unwrap();
+        assert!(!node.hold().unwrap());
+        node
+    });
+    old.sender("app").open().unwrap().send("one").unwrap().durable().unwrap();
+    assert_eq!(new.local_addr(), None);
+    old.shutdown(DEADLINE).unwrap();
+    wait_until(|| new.local_addr().is_some());
+    let far = Node::<Std>::builder().start().unwrap();
+    assert_eq!(far.info(format!("{address}/app")).unwrap().next.0, 1);
+}

@@ -218,11 +218,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 }
 
-/// Ends once the node has had the directory. From then on it listens, and each peer makes it look for the holder.
+/// Ends once the node has had the directory. By then it listens, and each peer makes it look for the holder.
 async fn take_when_free<Rt: Runtime>(weak: Weak<NodeRuntime<Rt>>) {
     let attempt = |runtime: Arc<NodeRuntime<Rt>>| match runtime.stage() {
         Stage::Running => match ready!(runtime.take_directory()?) {
-            Some(_holder) => Poll::Pending,
+            Some(_holder) => {
+                runtime.retry_port()?;
+                Poll::Pending
+            }
             None => Poll::Ready(Ok::<(), Error>(())),
         },
         _ => Poll::Ready(Ok(())),
@@ -231,7 +234,7 @@ async fn take_when_free<Rt: Runtime>(weak: Weak<NodeRuntime<Rt>>) {
     while let Ok(Err(error)) = repeat(weak.clone(), delay, LOOK_INTERVAL, attempt).await {
         // The node with the bucket may be restarting, and this one has no bucket to take its place.
         if error.kind() != ErrorKind::NeedsBucket {
-            tracing::warn!(%error, "cannot take over the data directory; retrying");
+            tracing::warn!(%error, "cannot take over the data directory or the port; retrying");
         }
         delay = FAILURE_PAUSE;
     }

@@ -106,6 +106,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Rt::spawn_blocking(move || runtime.listen_beside_the_holder()).await?
     }
 
+    /// Listens if [`hold`](Self::hold) has found the port in use, and it is free now. In a deploy, the old version has it at first. Blocks.
+    pub(super) fn retry_port(self: &Arc<Self>) -> Result<(), Error> {
+        let has_asked = lock(&self.port_asked_at).is_some();
+        if has_asked { self.listen_beside_the_holder().map(drop) } else { Ok(()) }
+    }
+
     /// Listens on the configured address while another program holds the data directory. Blocks. `false`: the port is in use.
     fn listen_beside_the_holder(self: &Arc<Self>) -> Result<bool, Error> {
         let _turn = lock(&self.directory.turn);
