@@ -183,8 +183,7 @@ impl CallFinder {
             let reason = dead.headers().get(REASON).map(String::from_utf8_lossy);
             return Ok(Found::Refused(number, reason.unwrap_or_default().into_owned()));
         }
-        let text =
-            "the job is done, and its result is not stored: it had none, or was lost with the connection";
+        let text = "the job is done, and its result is not stored: it had none, or was lost with the connection. Or the group's cursor was moved past the job";
         Ok(Found::Refused(number, text.to_owned()))
     }
 }

@@ -248,7 +248,7 @@ impl Callers {
 const TOO_MANY: &str = "the caller waits for too many results, so this one goes to the channel with results";
 
 /// Why there is no result of a job whose record was deleted or damaged.
-pub(super) const GONE: &str = "the record is gone, and nobody has worked on it";
+pub(super) const GONE: &str = "the record is gone; a worker that had fetched it may still do the job";
 
 fn count(workers: usize, next: Offset) -> JobMessage {
     JobMessage::Workers { count: workers as u64, next }
