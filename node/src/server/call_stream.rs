@@ -109,6 +109,15 @@ impl Drop for Calling {
     }
 }
 
+/// The log keeps no waker of a stream that is gone.
+impl Drop for CallStream {
+    fn drop(&mut self) {
+        if let Some(calling) = &self.calling {
+            calling.group.log().forget(Watermark::Written, Offset::NONE, &self.waker);
+        }
+    }
+}
+
 impl CallStream {
     pub(super) fn new(id: StreamId, call: Call, shared: &mut Shared) -> CallStream {
         shared.connection.measure_round_trip();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use netchan_node::Machine;
 use netchan_proto::subscription::Subscription;
-use netchan_proto::wire::AckLevel;
-use netchan_proto::{Durability, Start};
+use netchan_proto::wire::{AckLevel, Call};
+use netchan_proto::{CursorName, Durability, Start};
 
 use crate::test_node::{Link, TestNode, append, name, options};
 
@@ -190,6 +190,10 @@ fn closed_streams_leave_no_wakers_behind() {
         link.pump();
     }
     link.read_with(Subscription::new(name("nobody_makes_it"), Start::Latest, 1 << 20, true));
+    let call =
+        Call { name: logs[0].name().clone(), group: CursorName::new("workers").unwrap(), credit: 1 << 20 };
+    link.peer.call(&call).unwrap();
+    link.pump();
     link.woken_by(Arc::clone(&parked).into());
     while link.turn_anyway() {}
     assert!(Arc::strong_count(&parked) > 2, "it waits");
