@@ -1,7 +1,6 @@
 //! How much a log keeps that was asked to keep little, with the segment size that nobody has set.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::rig::*;
 use netchan_proto::{AsRecord, Durability, Offset, Partitions, Timestamp};
@@ -208,21 +207,6 @@ fn limits_that_an_older_segment_would_block_are_refused_and_the_advised_ones_wor
     scene.log.set_retention(limits(8 * MIB)).unwrap();
     scene.send(200, 100_000);
     assert_eq!(scene.log.durable(), Offset(600));
-}
-
-// NC-DSK-082
-#[test]
-fn the_last_records_of_a_sealed_log_expire_too() {
-    let scene = with(Retention { max_age: Some(Duration::from_secs(5)), ..Retention::default() });
-    scene.send(10, 100_000);
-    scene.log.seal().unwrap();
-    scene.wait();
-    assert_eq!(scene.records(), 10);
-    for _ in 0..3 {
-        scene.wait();
-    }
-    assert_eq!((scene.records(), scene.log.sealed_at()), (0, Some(Offset(10))));
-    assert!(scene.log.info().bytes < 100_000);
 }
 
 // NC-DSK-086

@@ -224,7 +224,28 @@ fn a_clock_that_is_set_forward_deletes_nothing_of_a_sealed_idle_log() {
     scene.clocks.error.store(100 * HOUR * SECOND, Ordering::Relaxed);
     scene.pass(60);
     let info = &scene.store.list(None, "", 1)[0];
-    assert_eq!((info.first, info.segments), (Offset(0), 2));
+    // The third segment has the seal.
+    assert_eq!((info.first, info.segments), (Offset(0), 3));
+}
+
+// NC-DSK-082, NC-DSK-141
+#[test]
+fn the_last_records_of_a_sealed_log_go_at_their_age() {
+    for restarts in [false, true] {
+        let mut scene = Scene::new();
+        scene.send("a", "old").set_retention(for_an_hour()).unwrap();
+        let path = segment(&scene.send("a", "old"), 0);
+        scene.send("a", "last").seal().unwrap();
+        if restarts {
+            scene = scene.killed();
+        }
+        scene.pass(HOUR - 10);
+        assert!(scene.disk.contents(&path).is_some(), "too early: {restarts}");
+        scene.pass(HOUR / 2);
+        assert!(scene.disk.contents(&path).is_none(), "too late: {restarts}");
+        let info = &scene.store.list(None, "", 1)[0];
+        assert_eq!((info.first, info.next, info.sealed), (Offset(3), Offset(3), true));
+    }
 }
 
 #[test]
