@@ -10,10 +10,10 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::{MAX_OPEN_CALLS, SMALL_WINDOW};
 use netchan_proto::wire::{Call, CursorKey, ErrorFrame, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Offset, Permissions, Record};
-use netchan_store::{AppendError, Log, LogError, Watermark};
+use netchan_store::AppendError;
 
 use super::call_finder::{CallFinder, Found, FoundCalls};
-use super::error_frame::error_frame;
+use super::deletion;
 use super::job_result::JobResult;
 use super::shared::{Shared, Step};
 use super::work_stream::{group_ended, open_group, opened};
@@ -109,11 +109,10 @@ impl Drop for Calling {
     }
 }
 
-/// The log keeps no waker of a stream that is gone.
 impl Drop for CallStream {
     fn drop(&mut self) {
         if let Some(calling) = &self.calling {
-            calling.group.log().forget(Watermark::Written, Offset::NONE, &self.waker);
+            deletion::forget(calling.group.log(), &self.waker);
         }
     }
 }
@@ -207,7 +206,10 @@ impl CallStream {
             has_moved = true;
         }
         if may_take_in && self.ready.take() {
-            self.watch_for_deletion(calling.group.log())?;
+            // No worker would answer the calls of a deleted channel.
+            if let Some(error) = deletion::watch(calling.group.log(), &mut Context::from_waker(&self.waker)) {
+                return Err(error);
+            }
             self.take_in()?;
             self.search(shared);
             has_moved = true;
@@ -215,15 +217,6 @@ impl CallStream {
         has_moved |= self.flow.send(&mut shared.connection);
         shared.grant_messages(&mut self.flow);
         Ok(if has_moved { Step::Moved } else { Step::Idle })
-    }
-
-    /// Fails if the channel was deleted, since no worker would answer its calls. Otherwise the log wakes the stream when that
-    /// happens: the end of all offsets is never reached.
-    fn watch_for_deletion(&self, log: &Log) -> Result<(), ErrorFrame> {
-        match log.poll_reached(Watermark::Written, Offset::NONE, &mut Context::from_waker(&self.waker)) {
-            Poll::Ready(Err(error @ LogError::Deleted)) => Err(error_frame(error)),
-            _ => Ok(()),
-        }
     }
 
     /// Has a job find the calls that an earlier stream may have sent.

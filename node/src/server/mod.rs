@@ -20,6 +20,7 @@
 //! | `connection_budget`, `read_memory` | the connection's part of the node's memory, and of that the part for reading logs |
 //! | `job_queue`, `job_result` | jobs that may block, and their results |
 //! | `run` | log data that is being sent, and positions in it |
+//! | `deletion` | wakes a stream when its channel is deleted |
 //! | `error_frame`, `log` | errors as the peer gets them; what is logged |
 //! | `gateway` | reading and producing without a connection, for the HTTP connector |
 //! | `dial_out` | a node that connects to its peers, instead of being connected to |
@@ -28,6 +29,7 @@ mod call_finder;
 mod call_stream;
 mod connection_budget;
 mod cursors;
+mod deletion;
 mod dial_out;
 mod error_frame;
 mod filtering;

@@ -18,10 +18,11 @@ use netchan_proto::conn::Window;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset, Position};
-use netchan_store::{AppendError, ChannelUse, Log, LogError, Watermark};
+use netchan_store::{AppendError, ChannelUse, Log, Watermark};
 
 use self::acks::{Acks, PendingAck};
 use self::disk::{begin_use, claim, forgotten, has_content, save_producers, store_note};
+use super::deletion;
 use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult, OwnedClaim};
 use super::shared::{Shared, Step};
@@ -274,7 +275,7 @@ impl PublishStream {
 impl Drop for PublishStream {
     fn drop(&mut self) {
         if let Some(appender) = &self.appender {
-            appender.log.forget(Watermark::Written, Offset::NONE, &self.waker);
+            deletion::forget(&appender.log, &self.waker);
         }
     }
 }
@@ -545,16 +546,12 @@ impl Appender {
         Ok(())
     }
 
-    /// The error for a channel that was deleted while nothing is on its way. Otherwise the log wakes the stream when that
-    /// happens: the end of all offsets is never reached.
+    /// The error for a channel that was deleted while nothing is on its way.
     fn poll_deleted(&self, context: &mut Context<'_>) -> Option<ErrorFrame> {
         if !self.is_drained() {
             return None; // appending or an acknowledgement fails
         }
-        match self.log.poll_reached(Watermark::Written, Offset::NONE, context) {
-            Poll::Ready(Err(error @ LogError::Deleted)) => Some(error_frame(error)),
-            _ => None,
-        }
+        deletion::watch(&self.log, context)
     }
 
     fn deadline(&self) -> Option<Instant> {
