@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 /// The key of the jobs at which every worker fails.
 pub(crate) const BAD: &str = "bad";
+/// Each partition gets at least one of these keys.
+pub(crate) const KEYS_OF_ALL_PARTITIONS: [&str; 4] = ["ann", "bob", "cid", "dan"];
 const DELETED: &str = "netchan-deleted";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

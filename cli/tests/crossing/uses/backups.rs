@@ -2,7 +2,7 @@
 
 use super::reading::pattern_of;
 use super::{Use, of};
-use crate::model::Record;
+use crate::model::{KEYS_OF_ALL_PARTITIONS, Record};
 use crate::world::{End, Outcome, World, records_in, sorted};
 
 pub(super) const USES: &[Use] = &[
@@ -12,9 +12,6 @@ pub(super) const USES: &[Use] = &[
     of(&["copy"], "copy across a roll-back", copy),
     of(&["copy"], "copy a pattern across a roll-back", push),
 ];
-
-/// Each partition gets at least one of these keys.
-const KEYS: [&str; 4] = ["ann", "bob", "cid", "dan"];
 
 fn into_file(world: &mut World) -> Outcome {
     let file = world.fresh("output");
@@ -73,7 +70,7 @@ fn across_roll_back(world: &mut World, reader: &str, print: &str) -> Outcome {
 }
 
 fn send_to_each_partition(world: &mut World) -> Outcome<Vec<Record>> {
-    let records = KEYS.map(|key| world.draft(key));
+    let records = KEYS_OF_ALL_PARTITIONS.map(|key| world.draft(key));
     world.send(&records)?;
     Ok(records.into())
 }

@@ -1,7 +1,7 @@
 //! The modes of `recv` and `get`.
 
 use super::{Use, of};
-use crate::model::{Record, map_of};
+use crate::model::{KEYS_OF_ALL_PARTITIONS, Record, map_of};
 use crate::world::{End, Outcome, World, records_in, sorted};
 
 pub(super) const USES: &[Use] = &[
@@ -45,7 +45,7 @@ fn live(world: &mut World) -> Outcome {
     await_marker(world, "ann")?;
     world.meanwhile()?;
     // Each partition gets a last record, so that the reader is known to have all.
-    for key in ["ann", "bob", "cid", "dan"] {
+    for key in KEYS_OF_ALL_PARTITIONS {
         await_marker(world, key)?;
     }
     world.must("kill $reader; wait $reader; true")?;
