@@ -179,7 +179,8 @@ async fn wait_for_node(node: &Node, target: &Target, args: &args::Copy, status: 
 }
 
 async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: Status) -> Result<Exit> {
-    let (mut limit, mut exit) = (timeout(&from, &args), Exit::Done);
+    let mut limit = timeout(&from, &args);
+    let mut exit = Exit::Done;
     let mut options = Options::new(from.clone(), to.clone());
     (options.follows, options.appends, options.settings) =
         (args.follow, args.append, args.keeping.settings());
