@@ -28,8 +28,8 @@ const MAX_LINK_SENDERS: usize = 120;
 const ONE: Case = Case { channels: 1, writers: WRITERS };
 /// The time between two rare writes to one channel.
 const PERIOD: Duration = Duration::from_secs(60);
-/// By then, the node closes as many channels as it opens.
-const WARM_UP: Duration = Duration::from_secs(40);
+/// By then, each channel has had its first write since the start, which also syncs its directory.
+const WARM_UP: Duration = PERIOD;
 /// A round of rare writes has one sweep for idle logs.
 const ROUND: Duration = Duration::from_secs(10);
 /// The records that each channel has before, so that it is not new.
