@@ -491,6 +491,8 @@ fn a_node_whose_address_a_sender_has_says_that_it_does_not_join_yet() {
     let options = format!("--listen {} --token secret", netchan_suite::free_address());
     let (mut sender, _stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
     sender.wait_for_line("sending to my_log");
+    // A sender that runs may return the directory at once, and then the node has nothing to say.
+    sender.signal("STOP");
     second.spawn(&format!("serve {options} --join {seed}")).wait_for_line("joins no cluster");
 }
 
