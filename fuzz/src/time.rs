@@ -31,8 +31,9 @@ fn printed(input: &mut Operations<'_>) {
     assert_eq!(time::parse(&time.to_rfc3339()), Ok(When::At(time)));
 
     let offset = Offset::from_seconds(i32::from(input.byte().cast_signed()) * 300).expect("under 11 hours");
-    let zoned =
-        jiff::Timestamp::from_nanosecond(time.0.into()).expect("in range").to_zoned(TimeZone::fixed(offset));
+    let zoned = jiff::Timestamp::from_nanosecond(time.0.into())
+        .expect("in range")
+        .to_zoned_datetime(TimeZone::fixed(offset));
     let format = EXACT[usize::from(input.byte()) % EXACT.len()];
     let (sign, nanos) = (if time.0 < 0 { "-" } else { "" }, time.0.unsigned_abs());
     for (source, line) in [
@@ -52,7 +53,7 @@ fn typed(text: &str) {
     if let Some(time) = Timestamp::from_rfc3339(text).filter(|_| !text.contains(":60")) {
         assert_eq!(text.parse().ok().and_then(time::from_jiff), Some(time));
     }
-    let now = jiff::Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC);
+    let now = jiff::Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     if let Some((len, when)) = time::at_start(text, &now) {
         assert_eq!(time::at_start(&text[..len], &now), Some((len, when)));
     }

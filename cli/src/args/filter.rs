@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use netchan::Filter;
 use netchan_formats::time::{self, When};
 use netchan_proto::Timestamp;
@@ -17,7 +17,7 @@ pub(crate) fn parse(text: &str) -> Result<Filter, String> {
     if text.trim().is_empty() {
         return Err("the filter is empty".into());
     }
-    parse_at(text, &Zoned::now())
+    parse_at(text, &ZonedDateTime::now())
 }
 
 /// One filter that matches the records which match each of these.
@@ -34,7 +34,7 @@ pub(crate) fn all_of(filters: &[Filter]) -> Result<Option<Filter>, String> {
         .map_err(|error| format!("the --filter options together: {error}"))
 }
 
-fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Filter, String> {
     // Why no time could be read, and where: the bytes from there to the end.
     let mut unread = None;
     let filter =
@@ -147,7 +147,7 @@ fn is_plain_text(text: &str) -> bool {
 ///
 /// # Errors
 /// There is none. The text says why, if that is more than the filter's own error says.
-fn read_time(value: UnknownValue<'_>, now: &Zoned) -> Result<(usize, Timestamp), Option<String>> {
+fn read_time(value: UnknownValue<'_>, now: &ZonedDateTime) -> Result<(usize, Timestamp), Option<String>> {
     let UnknownValue { text, is_time, .. } = value;
     if text.starts_with(['\'', '"']) {
         return Err(is_time.then(|| "a time has no quotes".into()));
@@ -179,7 +179,7 @@ mod tests {
 
     /// 01:30 on 5 March, an hour east of UTC.
     fn read(text: &str) -> Result<String, String> {
-        let now = "2026-03-05T01:30:00+01:00[+01:00]".parse::<Zoned>().unwrap();
+        let now = "2026-03-05T01:30:00+01:00[+01:00]".parse::<ZonedDateTime>().unwrap();
         parse_at(text, &now).map(|filter| filter.text().replace(".000000000Z", "Z"))
     }
 

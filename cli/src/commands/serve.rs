@@ -2,7 +2,6 @@
 
 mod roles;
 
-use std::convert::Infallible;
 use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::pin::pin;
@@ -229,7 +228,7 @@ fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
 }
 
 /// Warns whenever the program that has the data directory open stops answering, as after Ctrl-Z: then no channel is served.
-async fn watch_holder(node: &Node, dir: &Path, status: Status) -> Infallible {
+async fn watch_holder(node: &Node, dir: &Path, status: Status) -> ! {
     loop {
         sleep(HOLDER_TIME).await;
         let mut answer = pin!(node.status(""));

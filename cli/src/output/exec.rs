@@ -3,7 +3,6 @@
 //! A record counts as received when its command has succeeded. After a SIGKILL, or a failure, the next run starts with the same
 //! record: a command sees each record at least once.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::io::{self, Seek, Write};
 use std::num::NonZeroU32;
@@ -150,7 +149,7 @@ impl Exec {
 }
 
 /// Says from time to time that the command is still running, at growing intervals.
-async fn mention_slow(status: Status) -> Infallible {
+async fn mention_slow(status: Status) -> ! {
     let (start, mut after) = (Instant::now(), SLOW);
     loop {
         sleep_until(start + after).await;
@@ -162,7 +161,7 @@ async fn mention_slow(status: Status) -> Infallible {
 }
 
 /// Warns if the command still runs a while after a stop was asked for, since that has a time limit.
-async fn mention_at_stop(stop: &mut Stop, status: Status) -> Infallible {
+async fn mention_at_stop(stop: &mut Stop, status: Status) -> ! {
     stop.wait().await;
     sleep_until(Instant::now() + SLOW_AT_STOP).await;
     status.warn(format_args!(

@@ -159,7 +159,7 @@ fn a_channel_keeps_what_was_asked_and_at_most_twice_that() {
     dir.run_with_stdin("send few --listen none --keep-records 10", lines.as_bytes()).success();
     let kept = dir.run("recv few --from earliest --no-follow").success().lines();
     assert!((10..=20).contains(&kept.len()) && kept.last().is_some_and(|last| last == "999"), "{kept:?}");
-    let lines = vec![b'x'; 1000].into_iter().chain([b'\n']).collect::<Vec<u8>>().repeat(20_000);
+    let lines = vec![b'x'; 1000].into_iter().chain(*b"\n").collect::<Vec<u8>>().repeat(20_000);
     dir.run("create small --keep-size 1M --durability os").success();
     dir.run("create full --ceiling 4M --when-full trim-oldest --durability os").success();
     for (channel, range) in [("small", 1 << 20..=3 << 20), ("full", 3 << 20..=4 << 20)] {

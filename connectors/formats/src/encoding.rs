@@ -138,11 +138,10 @@ impl<R: Read> Utf8Reader<R> {
 
     /// Turns whole characters of `rest` into text; all of it at the end of the input.
     fn convert(&mut self, is_big_endian: bool, is_end: bool) {
-        let unit = |pair: &[u8]| {
-            let pair = [pair[0], pair[1]];
+        let unit = |&pair: &[u8; 2]| {
             if is_big_endian { u16::from_be_bytes(pair) } else { u16::from_le_bytes(pair) }
         };
-        let mut units: Vec<u16> = self.rest.chunks_exact(2).map(unit).collect();
+        let mut units: Vec<u16> = self.rest.as_chunks().0.iter().map(unit).collect();
         let is_first_half = |unit: &u16| (0xd800..0xdc00).contains(unit);
         if !is_end && units.last().is_some_and(is_first_half) {
             units.pop();

@@ -88,7 +88,8 @@ pub(crate) trait WithHeaders: Sized {
     fn with(mut self, name: impl IntoHeaderName, value: impl Display) -> Self {
         let mut text = String::with_capacity(64); // the length of an offset
         if write!(text, "{value}").is_ok()
-            && let Ok(value) = HeaderValue::try_from(text)
+            && let Ok(value) = HeaderValue::try_from(text.into_bytes())
+        // as text, it would have to be ASCII
         {
             self.header_map().insert(name, value);
         }
@@ -221,5 +222,17 @@ impl From<Error> for Refusal {
             ErrorKind::DiskFull => Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "full", error),
             _ => Refusal::unavailable(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_keeps_any_text_without_control_characters() {
+        let response = empty(StatusCode::OK).with("kept", "Köln").with("left-out", "a\r\nb: c");
+        assert_eq!(response.headers()["kept"].as_bytes(), "Köln".as_bytes());
+        assert_eq!(response.headers().len(), 1);
     }
 }

@@ -1,6 +1,5 @@
 //! The tower service: it routes requests, and adds the headers that all responses have.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -147,10 +146,10 @@ where
     B: hyper::body::Body<Data = Bytes, Error: fmt::Display> + Send + 'static,
 {
     type Response = hyper::Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+    type Error = !;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, !>> + Send>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 
@@ -177,7 +176,7 @@ struct Routes {
 }
 
 impl Routes {
-    async fn respond(self: Arc<Self>, request: Parts, mut body: Upload) -> Result<Response, Infallible> {
+    async fn respond(self: Arc<Self>, request: Parts, mut body: Upload) -> Result<Response, !> {
         let is_public = self.is_public_read(&request);
         let routed = self.route(&request, &mut body, is_public).await;
         let mut response = routed.unwrap_or_else(Refusal::into_response);

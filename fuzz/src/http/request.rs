@@ -17,7 +17,7 @@ pub(super) fn parse(input: &mut Operations<'_>, log: &str) -> Option<Request> {
         let colon = line.iter().position(|byte| *byte == b':')?;
         let (name, value) = (&line[..colon], line[colon + 1..].trim_ascii());
         request = match str::from_utf8(value) {
-            Ok(text) => request.header(name, text.replace("LOG", log)),
+            Ok(text) => request.header(name, text.replace("LOG", log).into_bytes()),
             Err(_) => request.header(name, value),
         };
     }

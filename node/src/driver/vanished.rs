@@ -149,8 +149,8 @@ fn address(text: &str) -> Option<SocketAddr> {
         8 => IpAddr::V4(Ipv4Addr::from(word(0)?)),
         32 => {
             let mut bytes = [0; 16];
-            for (part, at) in bytes.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
-                part.copy_from_slice(&word(at)?);
+            for (part, at) in bytes.as_chunks_mut().0.iter_mut().zip([0, 8, 16, 24]) {
+                *part = word(at)?;
             }
             IpAddr::V6(Ipv6Addr::from(bytes))
         }

@@ -85,7 +85,7 @@ serde_codec! {
     /// trusted. Its name
     /// is `postcard`.
     Postcard = "postcard",
-    |value, into| postcard::serialize_with_flavor(value, AtTheEnd(into)).map_err(CodecError::new),
+    |value, into| postcard::serialize_with_flavor(value, into).map_err(|error| not_encoded(&error)),
     |bytes| {
         let mut deserializer = postcard::Deserializer::from_bytes(bytes);
         // Moving the value before returning it would take a third of the whole time.
@@ -94,35 +94,39 @@ serde_codec! {
         match value {
             Ok(value) if left == 0 => Ok(value),
             Ok(_) => Err(left_over(left)),
-            Err(error) => Err(CodecError::new(error)),
+            Err(error) => Err(not_decoded(&error)),
         }
     }
 }
 
-/// The output of postcard, whose own `to_extend` copies byte by byte.
+/// Explains an error of postcard, which shows only its name.
 #[cfg(feature = "postcard")]
-struct AtTheEnd<'a>(&'a mut Vec<u8>);
-
-#[cfg(feature = "postcard")]
-impl postcard::ser_flavors::Flavor for AtTheEnd<'_> {
-    type Output = ();
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
+fn not_encoded<P, F>(error: &postcard::SerializerError<P, F>) -> CodecError {
+    CodecError::new(match error {
+        postcard::SerializerError::SeqLengthUnknown => NEEDS_DESCRIPTION,
+        _ => "the value refuses to be serialized",
+    })
 }
+
+/// Explains an error of postcard, which shows only its name, such as `Pop`.
+#[cfg(feature = "postcard")]
+fn not_decoded<P, F>(error: &postcard::DeserializerError<P, F>) -> CodecError {
+    use postcard::{DecodeError, DeserializerError as Error};
+    CodecError::new(match error {
+        Error::Decode(DecodeError::Pop(_)) => "the bytes end before the value does",
+        Error::Decode(DecodeError::BadVarint) => "a number is too large for its type",
+        Error::Decode(DecodeError::BadBool) => "a bool is neither 0 nor 1",
+        Error::Decode(DecodeError::BadOption) => "an Option begins with neither 0 nor 1",
+        Error::Decode(DecodeError::BadUtf8 | DecodeError::BadChar) => "a string or char is not valid UTF-8",
+        Error::UnsupportedDeserAny | Error::UnsupportedDeserIdent | Error::UnsupportedDeserIgnoredAny => {
+            NEEDS_DESCRIPTION
+        }
+        _ => "the bytes are no value of this type",
+    })
+}
+
+#[cfg(feature = "postcard")]
+const NEEDS_DESCRIPTION: &str = "this type needs a codec that describes its values, such as JSON";
 
 #[cfg(feature = "json")]
 serde_codec! {

@@ -100,8 +100,9 @@ impl BatchBuilder {
         let key_len = record.key.map_or(NO_KEY, |key| u32::try_from(key.len()).unwrap_or(NO_KEY));
         let headers_len = u32::try_from(record.headers.len()).unwrap_or(u32::MAX);
         let mut prefix = [0u8; RECORD_PREFIX + TAG_PREFIX];
-        for (field, value) in prefix.chunks_exact_mut(4).zip([length, delta, key_len, headers_len]) {
-            field.copy_from_slice(&value.to_le_bytes());
+        let (fields, _) = prefix.as_chunks_mut();
+        for (field, value) in fields.iter_mut().zip([length, delta, key_len, headers_len]) {
+            *field = value.to_le_bytes();
         }
         self.buffer.extend_from_slice(&prefix);
         self.buffer.extend_from_slice(record.key.unwrap_or_default());

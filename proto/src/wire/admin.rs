@@ -159,8 +159,8 @@ impl Description {
         let (input, content) = maybe_content(input)?;
         let (rest, settings) = settings(input, Unknown::Skipped)?;
         let entries = input.get(1..input.len() - rest.len()).unwrap_or_default();
-        let defaults = entries.chunks_exact(9).find(|entry| entry[0] == DEFAULTS);
-        let defaults = defaults.and_then(|entry| entry[1..].try_into().ok()).map(u64::from_le_bytes);
+        let defaults = entries.as_chunks::<9>().0.iter().find(|[id, ..]| *id == DEFAULTS);
+        let defaults = defaults.map(|[_, value @ ..]| u64::from_le_bytes(*value));
         Ok((rest, Description { name, log, start, digest, content, settings, defaults }))
     }
 

@@ -122,7 +122,7 @@ impl Report {
     /// # Errors
     /// Returns the errors of `out`.
     pub fn write_junit(&self, out: impl io::Write) -> io::Result<()> {
-        let mut xml = Writer::new_with_indent(out, b' ', 2);
+        let mut xml = Writer::new_with_indent(out, ' ', 2);
         xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
         let suite = xml.create_element("testsuite").with_attributes([
             ("name", "netchan-conform"),

@@ -96,7 +96,7 @@ impl Producers {
     /// Reads what [`Producers::encode`] wrote. An incomplete last entry is ignored.
     pub(super) fn decode(bytes: &[u8]) -> Producers {
         let number = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_le_bytes);
-        let entries = bytes.chunks_exact(ENTRY_LEN).filter_map(|entry| {
+        let entries = bytes.as_chunks::<ENTRY_LEN>().0.iter().filter_map(|entry| {
             let (id, rest) = entry.split_first_chunk::<16>()?;
             Some((ProducerId(*id), Entry { next: number(&rest[..8]), last: Offset(number(&rest[8..])) }))
         });

@@ -1,6 +1,5 @@
 //! What happens while the channel has no space: records wait for it, and the user is told which channel is full.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
@@ -68,7 +67,7 @@ pub(super) async fn report(
     senders: OpenLogs,
     waits: bool,
     status: Status,
-) -> Infallible {
+) -> ! {
     loop {
         sleep(PATIENCE).await;
         for sender in &senders.now() {
@@ -79,7 +78,7 @@ pub(super) async fn report(
             let is_refused = waits && sender.publisher().is_none();
             if let Some(text) = describe(node, target, sender, is_refused).await {
                 status.warn(text);
-                return pending().await;
+                pending::<!>().await;
             }
         }
     }

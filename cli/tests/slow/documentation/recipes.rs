@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use netchan_suite::free_port;
 
 use super::read_page;
@@ -100,7 +100,7 @@ fn assert_endings(lines: &[String], endings: &[&str]) {
 #[test]
 fn shipped_logs_are_searched_by_time_and_text() {
     let mut recipe = Recipe::new("docs/logs.md");
-    let now = Zoned::now().strftime("%Y-%m-%d %H:%M:%S %z").to_string();
+    let now = ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S %z").to_string();
     let request = |status| format!("::1 - - [05/Jan/2026:10:00:00 +0000] \"GET / HTTP/1.1\" {status} 7\n");
     let (rotated, current) = (format!("{now} error one\n"), format!("{now} ERROR two\n  at line 7\n"));
     recipe.write("log/web/access.log", &(request(200) + &request(503)));

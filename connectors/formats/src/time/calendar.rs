@@ -2,10 +2,10 @@
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, ToSpan, Zoned};
+use jiff::{Timestamp, ToSpan, ZonedDateTime};
 
 /// Parses a time of one of these forms. `now` gives today's date and the zone of times without one.
-pub(super) fn parse(text: &str, now: &Zoned) -> Option<Timestamp> {
+pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     if let Some(time) = since_1970(text) {
         return Some(time);
     }
@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str, now: &Zoned) -> Option<Timestamp> {
         day => day.parse::<Date>().ok()?,
     };
     let time = time.map_or(Some(Time::midnight()), time_of_day)?;
-    Some(day.to_datetime(time).to_zoned(zone).ok()?.timestamp())
+    Some(day.to_datetime(time).to_zoned_datetime(zone).ok()?.timestamp())
 }
 
 /// Parses a time of day, whose hour may have one digit.
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn times_are_understood_as_people_type_them() {
         // 01:30 on 5 March, an hour east of UTC.
-        let now = "2026-03-05T01:30:00+01:00[+01:00]".parse::<Zoned>().unwrap();
+        let now = "2026-03-05T01:30:00+01:00[+01:00]".parse::<ZonedDateTime>().unwrap();
         for (text, expected) in [
             ("today", "2026-03-04T23:00:00Z"),
             ("yesterday", "2026-03-03T23:00:00Z"),

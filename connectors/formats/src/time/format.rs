@@ -6,7 +6,7 @@
 use jiff::civil::Date;
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp, ToSpan, Zoned};
+use jiff::{SignedDuration, Timestamp, ToSpan, ZonedDateTime};
 
 use super::zones::Zone;
 
@@ -93,7 +93,7 @@ impl TimeFormat {
                     .into(),
             );
         }
-        let now = Zoned::now();
+        let now = ZonedDateTime::now();
         let sample =
             strtime::format(whole, &now).map_err(|error| format!("not a format of times: {error}"))?;
         if let Err(error) = BrokenDownTime::parse_prefix(whole, &sample) {
@@ -292,7 +292,7 @@ fn resolve(mut time: BrokenDownTime, zone: &TimeZone) -> Option<Timestamp> {
         return at(&time);
     }
     let now = Timestamp::now();
-    let today = now.to_zoned(zone.clone()).date();
+    let today = now.to_zoned_datetime(zone.clone()).date();
     if time.month().is_some() || time.day_of_year().is_some() {
         return (today.year() - YEARS..=today.year() + 1).rev().find_map(|year| {
             time.set_year(Some(year)).ok()?;
@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn a_year_or_a_date_that_is_missing_is_the_latest_that_is_not_in_the_future() {
-        let now = Zoned::now().with_time_zone(TimeZone::fixed(jiff::tz::offset(1)));
+        let now = ZonedDateTime::now().with_time_zone(TimeZone::fixed(jiff::tz::offset(1)));
         for (format, ago, expected) in [
             ("%b %e %H:%M:%S", 2.hours(), 2.hours()),
             ("%b %e %H:%M:%S", 300.days(), 300.days()),

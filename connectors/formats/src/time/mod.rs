@@ -10,7 +10,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Zoned};
+use jiff::{Span, SpanRelativeTo, ZonedDateTime};
 use netchan_proto::Timestamp;
 
 use self::format::TimeFormat;
@@ -167,7 +167,7 @@ fn nanos(time: jiff::Timestamp) -> Option<i64> {
 /// # Errors
 /// The text is not a time; the message shows valid ones.
 pub fn parse(text: &str) -> Result<When, String> {
-    parse_at(text, &Zoned::now())
+    parse_at(text, &ZonedDateTime::now())
 }
 
 /// Parses a duration before now. `None` if the text does not look like one.
@@ -201,7 +201,7 @@ pub fn parse_duration(text: &str) -> Result<Option<Duration>, String> {
 }
 
 /// Like [`parse`], at the time `now`, whose zone is that of times without one.
-fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<When, String> {
     let text = text.trim();
     if let Some(ago) = parse_duration(text)? {
         return Ok(When::Ago(ago));
@@ -238,7 +238,7 @@ pub fn in_message(time: Timestamp) -> String {
 const MAX_TIME: usize = 80;
 
 /// Parses the longest time with which `text` begins. Returns how many bytes it takes, too.
-pub fn at_start(text: &str, now: &Zoned) -> Option<(usize, When)> {
+pub fn at_start(text: &str, now: &ZonedDateTime) -> Option<(usize, When)> {
     let is_end = |c: char| matches!(c, '(' | ')' | ',' | '\'' | '"' | '<' | '>' | '=' | '!' | '\n');
     let end = text.find(is_end).unwrap_or(text.len());
     let between = |c: char| c.is_whitespace() || matches!(c, '+' | '-');
@@ -257,7 +257,7 @@ pub fn from_jiff(time: jiff::Timestamp) -> Option<Timestamp> {
 }
 
 /// The time of `now` as a timestamp.
-pub fn timestamp(now: &Zoned) -> Timestamp {
+pub fn timestamp(now: &ZonedDateTime) -> Timestamp {
     Timestamp(nanos(now.timestamp()).unwrap_or(i64::MAX))
 }
 
@@ -298,7 +298,7 @@ impl Clock {
 /// The local time in a `strftime` format. `None` if the format is invalid.
 pub fn strftime(time: Timestamp, form: &str) -> Option<String> {
     let time = jiff::Timestamp::from_nanosecond(i128::from(time.0)).ok()?;
-    jiff::fmt::strtime::format(form, &time.to_zoned(TimeZone::system())).ok()
+    jiff::fmt::strtime::format(form, &time.to_zoned_datetime(TimeZone::system())).ok()
 }
 
 #[cfg(test)]
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<When, String> {
-        parse_at(text, &Zoned::now().with_time_zone(TimeZone::fixed(jiff::tz::offset(2))))
+        parse_at(text, &ZonedDateTime::now().with_time_zone(TimeZone::fixed(jiff::tz::offset(2))))
     }
 
     #[test]

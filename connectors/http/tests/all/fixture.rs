@@ -1,6 +1,5 @@
 //! A node with its service, and a client for it.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -87,7 +86,7 @@ impl Site {
 
     pub(crate) async fn answer<B>(&self, request: Request<B>) -> Reply
     where
-        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+        B: Body<Data = Bytes, Error = !> + Send + 'static,
     {
         match &self.disk {
             Some((server, _)) => exchange(server.local_addr(), request).await.unwrap(),
@@ -124,7 +123,7 @@ pub(crate) fn request(line: &str, headers: &[&str], body: &str) -> Request<Full<
     for header in ["host: localhost", "content-type: application/json"].iter().chain(headers) {
         let (name, value) = header.split_once(": ").unwrap();
         request.headers_mut().unwrap().remove(name);
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     request.body(body.to_owned().into()).unwrap()
 }
@@ -132,7 +131,7 @@ pub(crate) fn request(line: &str, headers: &[&str], body: &str) -> Request<Full<
 /// Sends a request on a new connection. `None` if that is refused or closed.
 pub(crate) async fn exchange<B>(server: SocketAddr, request: Request<B>) -> Option<Reply>
 where
-    B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    B: Body<Data = Bytes, Error = !> + Send + 'static,
 {
     let socket = TokioIo::new(TcpStream::connect(server).await.ok()?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await.ok()?;

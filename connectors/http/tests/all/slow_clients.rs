@@ -1,6 +1,5 @@
 //! Clients that are slow, stalled or gone, and proxies.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,7 +32,7 @@ async fn an_upload_may_take_any_time_at_16_kib_a_minute() {
     for (channel, pause, status) in [("a", 3 * SECOND, 201), ("b", 4 * SECOND, 408)] {
         let parts = stream::iter(0..1000).then(move |_| async move {
             sleep(pause).await;
-            Ok::<_, Infallible>(Frame::data(Bytes::from(vec![0; KIB])))
+            Ok::<_, !>(Frame::data(Bytes::from(vec![0; KIB])))
         });
         let upload = request(&format!("PUT {channel}"), &[BYTES], "").map(|_| StreamBody::new(parts));
         assert_eq!(site.service.call(upload).await.unwrap().status(), status);

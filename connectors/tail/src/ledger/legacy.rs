@@ -124,7 +124,8 @@ pub(crate) fn renamed(folder: Folder<'_>, key: Key) -> Vec<(PathBuf, PathBuf)> {
     let bytes = folder.disk.read(&path(folder, key, "")).unwrap_or_default();
     let fields = bytes.strip_prefix(b"logs1\0").unwrap_or_default().split(|byte| *byte == 0);
     let fields: Vec<&OsStr> = fields.map(OsStr::from_bytes).collect();
-    fields.chunks_exact(3).filter(|log| log[0] != log[1]).map(|log| (log[0].into(), log[1].into())).collect()
+    let (logs, _) = fields.as_chunks::<3>();
+    logs.iter().filter(|log| log[0] != log[1]).map(|log| (log[0].into(), log[1].into())).collect()
 }
 
 /// Returns the labels of the rotated files that the first run of a log has left out.

@@ -233,7 +233,7 @@ impl Inner {
 fn take_one(taken: &AtomicUsize, limit: usize, queue: &WaitQueue, waiter: &Arc<Waiter>) -> bool {
     // No increment beyond the limit, even for a moment: undoing it would wake a waiter, perhaps this one.
     let one_more = |taken| (taken < limit).then_some(taken + 1);
-    let take = || taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, one_more).is_ok();
+    let take = || taken.try_update(Ordering::AcqRel, Ordering::Acquire, one_more).is_ok();
     // One may have been released between the first attempt and joining the queue.
     let is_taken = take() || {
         queue.join(waiter);

@@ -144,7 +144,7 @@ fn alive<Rt: Runtime>(runtime: &Weak<NodeRuntime<Rt>>) -> Result<Arc<NodeRuntime
 async fn supervise<Rt: Runtime>(
     runtime: &Weak<NodeRuntime<Rt>>,
     mut replica: Arc<Replica>,
-) -> Result<std::convert::Infallible, Error> {
+) -> Result<!, Error> {
     loop {
         let ended = follow_roles(runtime, &replica).await;
         let (node, cause) = (alive(runtime)?.node(), replica.error());

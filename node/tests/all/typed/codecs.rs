@@ -85,6 +85,29 @@ fn self_describing_codecs_write_field_names() {
     assert_eq!(bytes(&Postcard).len(), 1 + 5 + 1 + 12 + 1 + (4 + 1) + (6 + 2));
 }
 
+#[test]
+fn postcard_says_in_words_why_it_fails() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        reading: Reading,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Number(u8),
+    }
+    fn why<T: std::fmt::Debug + 'static>(codec: &dyn Codec<T>, bytes: &'static [u8]) -> String {
+        codec.decode(&Bytes::from_static(bytes)).unwrap_err().to_string()
+    }
+    assert!(why::<String>(&Postcard, b"\x05ab").contains("the bytes end before the value"));
+    assert!(why::<String>(&Postcard, b"\x01\xff").contains("UTF-8"));
+    assert!(why::<u16>(&Postcard, b"\xff\xff\x7f").contains("too large"));
+    assert!(why::<Untagged>(&Postcard, b"\x01").contains("such as JSON"));
+    let refused = Postcard.encode(&Flat { reading: reading() }, &mut Vec::new()).unwrap_err();
+    assert!(refused.to_string().contains("such as JSON"), "{refused}");
+}
+
 /// A false length allocates no memory, and nesting does not overflow the stack.
 #[test]
 fn false_lengths_and_deep_nesting_are_errors() {

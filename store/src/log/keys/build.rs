@@ -53,9 +53,9 @@ impl Search<'_> {
             // Another search may have added them while this one waited for the lock.
             if index.end() < target {
                 let read = self.advance()?;
-                let _ = index.backlog.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
-                    Some(left.saturating_sub(read))
-                });
+                let _ = index
+                    .backlog
+                    .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(read)));
                 bytes += read;
             }
             drop(building);

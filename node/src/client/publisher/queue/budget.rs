@@ -36,7 +36,7 @@ impl Loan {
     #[cold]
     pub(super) fn grow(&mut self, outbox: &mut Outbox) -> bool {
         let take = |free: usize| free.checked_sub(STEP).filter(|left| *left > self.bytes);
-        let has_grown = self.budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
+        let has_grown = self.budget.0.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
         if has_grown {
             self.bytes += STEP;
             outbox.set_limit(STEP + self.bytes);
