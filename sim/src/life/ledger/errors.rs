@@ -161,6 +161,7 @@ impl Ledger {
                 first_excuse([
                     ("excuse: a slow disk or link fills a node's memory", is_slow),
                     ("excuse: a full volume fills a node's memory", was_volume_full),
+                    ("excuse: a full channel fills a node's memory", full_channel.1),
                 ])
             }
             ErrorKind::Unreachable | ErrorKind::Busy => self.excuse_unreachable(who),
