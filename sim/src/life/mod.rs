@@ -17,13 +17,14 @@
 //! | `plan` | the choices of a seed: roles, their programs, kinds of faults; `families`: the settings of channels |
 //! | `program` | starts and stops a node with its roles; `roles`: what they do |
 //! | `faults` | restarts, kills, restores, poor disks, links and clocks, silence, and a quiet stretch without any |
-//! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files |
+//! | `ledger` | the oracle for records, removals, warnings and errors; `growth`: that for memory and files; `breaches`: that for the protocol |
 //! | `coverage` | the options, settings and removals that a run has tried; `not_drawn`: what none tries |
 //! | `known` | findings that are not mended yet |
 //! | `keys` | the same life with indexes, transfers, and a channel that keeps the latest record of each key |
 //! | `cluster` | another life with the same tools: members of a cluster, and programs that find their channels by name |
 //! | `takeover` | a third one: nodes that share a bucket, and their clients |
 
+mod breaches;
 pub mod cluster;
 mod coverage;
 mod families;
@@ -144,9 +145,11 @@ fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
         is_silent,
     });
     netchan_store::shrink_tables(true);
-    let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live())));
+    let run = AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live()));
+    let (hash, breach) = breaches::watch(|| catch_unwind(run));
     netchan_store::shrink_tables(false);
     let mut report = std::mem::take(&mut life.ledger().report);
+    report.violation = breach.or(report.violation);
     if hash.is_err() {
         report.violation = Some("a task has panicked".to_owned());
     }
