@@ -103,7 +103,7 @@ impl Bench<'_> {
                 }
             }
             for (idle, _, own) in &sides {
-                let none = Some(&sides[0].2).filter(|_| *idle > 0);
+                let none = (*idle > 0).then_some(&sides[0].2);
                 let cells = [
                     own.cell(|cost| cost.server_micros),
                     own.ratio(none, |cost| cost.server_micros),
