@@ -87,9 +87,10 @@ pub(crate) trait WithHeaders: Sized {
     /// A value with control characters is left out, so that none can begin another header.
     fn with(mut self, name: impl IntoHeaderName, value: impl Display) -> Self {
         let mut text = String::with_capacity(64); // the length of an offset
+
+        // A value that is given as a string would have to be ASCII.
         if write!(text, "{value}").is_ok()
             && let Ok(value) = HeaderValue::try_from(text.into_bytes())
-        // as text, it would have to be ASCII
         {
             self.header_map().insert(name, value);
         }
