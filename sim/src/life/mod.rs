@@ -145,17 +145,30 @@ fn live(plan: Plan, seed: u64, prints: bool) -> Outcome {
         is_silent,
     });
     netchan_store::shrink_tables(true);
-    let run = AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live()));
-    let (hash, breach) = breaches::watch(|| catch_unwind(run));
+    let ending = supervise(seed, prints, Arc::clone(&life).live());
     netchan_store::shrink_tables(false);
     let mut report = std::mem::take(&mut life.ledger().report);
-    report.violation = breach.or(report.violation);
-    if hash.is_err() {
-        report.violation = Some("a task has panicked".to_owned());
-    }
+    report.violation = ending.violation.or(report.violation);
     let mut coverage = std::mem::take(&mut *lock(&life.coverage));
     life.ledger().add_pairs(&mut coverage);
-    Outcome { report, hash: hash.unwrap_or_default(), coverage }
+    Outcome { report, hash: ending.hash, coverage }
+}
+
+/// How a life has ended.
+struct Ending {
+    hash: u64,
+    /// A panic or a breach of the protocol. It goes before the finding of the life's own oracle, which may follow from it.
+    violation: Option<String>,
+}
+
+/// Runs a life under the rules that hold for all of them: no task panics, and no program breaks the protocol.
+fn supervise(seed: u64, prints: bool, life: impl Future<Output = ()> + Send + 'static) -> Ending {
+    let run = AssertUnwindSafe(|| block_on(seed, prints, life));
+    let (hash, breach) = breaches::watch(|| catch_unwind(run));
+    match hash {
+        Ok(hash) => Ending { hash, violation: breach },
+        Err(_) => Ending { hash: 0, violation: Some("a task has panicked".to_owned()) },
+    }
 }
 
 /// Sleeps for up to `most`, and often for much less.

@@ -28,7 +28,6 @@ mod roles;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -39,9 +38,9 @@ use self::calm::Calm;
 use self::choices::Choices;
 use self::plan::{Plan, Program};
 use self::records::Records;
-use super::{Coverage, Outcome, PATIENCE};
+use super::{Coverage, Outcome, PATIENCE, report_of, supervise};
 use crate::members::Report;
-use crate::runtime::{Machine, Process, block_on, lock, note, now, observe, sleep};
+use crate::runtime::{Machine, Process, lock, note, now, observe, sleep};
 
 /// The time between two looks at something that the run waits for.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -73,9 +72,7 @@ struct State {
 
 /// Runs a seed. With `prints`, its events are printed, and the report's trace has their hash.
 pub fn run(seed: u64, prints: bool) -> Report {
-    let Outcome { mut report, hash, .. } = outcome(seed, prints);
-    report.trace.extend(prints.then(|| format!("hash {hash:016x}")));
-    report
+    report_of(outcome(seed, prints), prints)
 }
 
 /// Like [`run`], with more details.
@@ -87,14 +84,12 @@ pub fn outcome(seed: u64, prints: bool) -> Outcome {
     let sites = (0..plan.members).map(plan::first_site).collect();
     let state = Mutex::new(State { sites, ..State::default() });
     let cluster = Arc::new(Cluster { plan, directory, state, coverage: Mutex::default() });
-    let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&cluster).live())));
+    let ending = supervise(seed, prints, Arc::clone(&cluster).live());
     let mut report = std::mem::take(&mut cluster.state().report);
-    if hash.is_err() {
-        report.violation = Some("a task has panicked".to_owned());
-    }
+    report.violation = ending.violation.or(report.violation);
     report.violation = report.violation.map(|text| format!("{text} (network: {:?})", cluster.plan.network));
     let coverage = std::mem::take(&mut *lock(&cluster.coverage));
-    Outcome { report, hash: hash.unwrap_or_default(), coverage }
+    Outcome { report, hash: ending.hash, coverage }
 }
 
 impl State {

@@ -19,16 +19,15 @@ mod programs;
 mod records;
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use netchan_proto::Instant;
 
 use self::programs::{ROLES, Role};
 use self::records::Records;
-use super::{Coverage, Outcome, PATIENCE, SECOND, report_of};
+use super::{Coverage, Outcome, PATIENCE, SECOND, report_of, supervise};
 use crate::members::Report;
-use crate::runtime::{Machine, Process, block_on, lock, note, now, sleep};
+use crate::runtime::{Machine, Process, lock, note, now, sleep};
 
 const NODES: [Machine; 3] = [Machine(1), Machine(2), Machine(3)];
 const APPS: [Machine; 2] = [Machine(4), Machine(5)];
@@ -64,14 +63,12 @@ pub fn run(seed: u64, prints: bool) -> Report {
 pub fn outcome(seed: u64, prints: bool) -> Outcome {
     let life = Arc::new(Takeovers::default());
     netchan_store::shrink_tables(true);
-    let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live())));
+    let ending = supervise(seed, prints, Arc::clone(&life).live());
     netchan_store::shrink_tables(false);
     let mut report = std::mem::take(&mut life.state().report);
-    if hash.is_err() {
-        report.violation = Some("a task has panicked".to_owned());
-    }
+    report.violation = ending.violation.or(report.violation);
     let coverage = std::mem::take(&mut *lock(&life.coverage));
-    Outcome { report, hash: hash.unwrap_or_default(), coverage }
+    Outcome { report, hash: ending.hash, coverage }
 }
 
 impl Takeovers {
