@@ -1,6 +1,7 @@
 //! Nodes, channels and their names.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use super::assert_says;
 use crate::program::{TestDir, wait_until};
@@ -180,9 +181,10 @@ fn a_shorter_age_says_that_it_deletes_records() {
     dir.run_with_stdin("send x", b"a\n").success();
     assert_eq!(dir.run("set x --keep-age 1d").success().stderr, "");
     assert_says(&dir.run("set x --keep-age 1m").success().stderr, &["for months, write 30d"]);
-    wait_until("the record to be too old", || {
-        dir.run("set x --keep-age 1s").success().stderr.contains("are deleted").then_some(())
-    });
+    // The record has to age first. Under the short limit it could expire between two commands, and neither would mention it.
+    let sent = Instant::now();
+    wait_until("the record to be too old", || (sent.elapsed() > Duration::from_millis(1100)).then_some(()));
+    assert_says(&dir.run("set x --keep-age 1s").success().stderr, &["are deleted"]);
 }
 
 #[test]
