@@ -5,6 +5,12 @@
 //! A node also reads batches of up to 1 MiB for its peers. mimalloc keeps such blocks for each thread, so hostile peers could make a node
 //! twice as large: see `tests/attack`. glibc can be told to return them at once. musl maps even blocks of 128 KiB, which is too slow for streams.
 
+use std::thread;
+use std::time::Duration;
+
+/// How often the allocator is asked to return free memory to the system.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
+
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -95,6 +101,16 @@ mod with_glibc {
 pub(crate) fn configure() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     with_glibc::configure();
+    // Without this thread the program only keeps more memory, which is no reason to stop.
+    let _ = thread::Builder::new().name("netchan-memory".into()).spawn(return_free_memory);
+}
+
+/// mimalloc returns memory some seconds after it was freed, but only from within a later call. A program that has fallen idle makes none.
+fn return_free_memory() {
+    loop {
+        thread::sleep(COLLECT_INTERVAL);
+        mimalloc::collect(false);
+    }
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
-//! Sends and receives 50 MB in constant memory. More with
+//! The program returns the memory of a past load, and sends and receives 50 MB in constant memory. More with
 //! `NETCHAN_BIG_BYTES=500000000 cargo test --release -p netchan-cli --test slow constant_memory`.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
+use std::net::TcpStream;
 use std::process::Command;
 
-use crate::program::{Output, Process, Random, TestDir};
+use crate::program::{Output, Process, Random, TestDir, wait_until};
 
 fn bytes() -> u64 {
     std::env::var("NETCHAN_BIG_BYTES").map_or(50_000_000, |text| text.parse().unwrap())
@@ -55,4 +56,35 @@ fn memory_does_not_grow_with_the_input() {
         dir.run(&format!("rm {name} --yes")).success();
         fs::remove_file(dir.path(name)).unwrap();
     }
+}
+
+/// Sends a request without the last byte of its body. The node keeps the rest in small blocks, which are mimalloc's.
+fn unfinished_post(address: &str) -> TcpStream {
+    const BODY: usize = 30_000;
+    let head = format!(
+        "POST /v1/stream/a HTTP/1.1\r\nHost: {address}\r\nContent-Type: text/plain\r\nContent-Length: {BODY}\r\n\r\n"
+    );
+    let mut client = TcpStream::connect(address).unwrap();
+    client.write_all(head.as_bytes()).unwrap();
+    client.write_all(&[b'x'; BODY - 1]).unwrap();
+    client
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
+fn an_idle_node_returns_most_memory_of_a_past_load() {
+    const LOAD_KIB: u64 = 20 << 10;
+    let dir = TestDir::new();
+    dir.run("create a").success();
+    let mut node = dir.spawn("serve --listen none --http 127.0.0.1:0");
+    let line = node.wait_for_line("page is at");
+    let address = line.split('/').nth(2).unwrap();
+    let at_start = data_kib(&node);
+    let grown = || data_kib(&node).saturating_sub(at_start);
+
+    let clients: Vec<_> = (0..400).map(|_| unfinished_post(address)).collect();
+    wait_until("the node to hold the requests", || (grown() > LOAD_KIB).then_some(()));
+    drop(clients);
+    wait_until("the node to return their memory", || (grown() < LOAD_KIB / 2).then_some(()));
+    assert!(node.is_running());
 }
