@@ -268,6 +268,13 @@ impl Process {
         address.unwrap_or_default().to_owned()
     }
 
+    /// Waits until a node serves HTTP. Returns the URL of its port, without a slash at the end.
+    pub(crate) fn wait_for_url(&mut self) -> String {
+        let line = self.wait_for_line("page is at");
+        let url = line.rsplit(' ').next().unwrap();
+        url.trim_end_matches('/').to_owned()
+    }
+
     /// The number of durable records that `send --acks` has reported so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         last_ack(&self.stdout())

@@ -77,8 +77,8 @@ fn an_idle_node_returns_most_memory_of_a_past_load() {
     let dir = TestDir::new();
     dir.run("create a").success();
     let mut node = dir.spawn("serve --listen none --http 127.0.0.1:0");
-    let line = node.wait_for_line("page is at");
-    let address = line.split('/').nth(2).unwrap();
+    let url = node.wait_for_url();
+    let address = url.strip_prefix("http://").unwrap();
     let at_start = data_kib(&node);
     let grown = || data_kib(&node).saturating_sub(at_start);
 

@@ -15,8 +15,8 @@ const STATUS: &str = "-o /dev/null -w '%{http_code}'";
 /// Starts a node, and returns the URL of its channel `a`.
 fn start(dir: &TestDir, command: &str) -> (Process, String) {
     let mut node = dir.spawn_command(dir.shell(&format!("exec {command}")));
-    let line = node.wait_for_line("page is at");
-    (node, line.rsplit(' ').next().unwrap().replace("0.0.0.0", "127.0.0.1") + "v1/stream/a")
+    let url = node.wait_for_url().replace("0.0.0.0", "127.0.0.1");
+    (node, url + "/v1/stream/a")
 }
 
 fn stdout(dir: &TestDir, script: &str) -> String {

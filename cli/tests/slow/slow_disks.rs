@@ -18,9 +18,8 @@ fn serve(dir: &TestDir, delay: &str) -> (Process, String) {
            -e trace=fdatasync -e inject=fdatasync:delay_enter={delay} netchan serve --http 127.0.0.1:0"#
     );
     let mut node = dir.spawn_command(dir.shell(&script));
-    let line = node.wait_for_line("page is at");
-    let url = line.split(' ').find(|word| word.starts_with("http://")).unwrap();
-    (node, url.trim_end_matches('/').to_owned())
+    let url = node.wait_for_url();
+    (node, url)
 }
 
 fn get(dir: &TestDir, url: &str) -> String {
