@@ -1,5 +1,8 @@
 //! A node whose syncs take long or never return, since strace holds them up.
 
+use std::fs;
+use std::process::Command;
+
 use crate::program::{Output, Process, TestDir, has_line_with, is_missing, wait_until};
 
 /// The directory, unless the test must be skipped. On a busy disk, real stalls would mix with those that a test makes.
@@ -20,6 +23,31 @@ fn serve(dir: &TestDir, delay: &str) -> (Process, String) {
     let mut node = dir.spawn_command(dir.shell(&script));
     let url = node.wait_for_url();
     (node, url)
+}
+
+/// A field of the system's status of a process.
+fn status(node: &Process, name: &str) -> String {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap().trim().to_owned()
+}
+
+/// The strace of a node. Dropping it kills it, which ends a stall: until then nobody can wait for the node.
+struct Tracer(String);
+
+impl Tracer {
+    fn of(node: &Process) -> Tracer {
+        let id = status(node, "TracerPid");
+        // To `kill`, 0 would mean every process of this group.
+        assert_ne!(id, "0", "the node is not traced");
+        Tracer(id)
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        let _ = Command::new("kill").args(["-KILL", &self.0]).status();
+    }
 }
 
 fn get(dir: &TestDir, url: &str) -> String {
@@ -45,7 +73,8 @@ fn kill_a_node_with(dir: &TestDir, channels: usize) {
 fn a_sync_that_hangs_shows_everywhere_and_a_stop_says_that_it_gives_up() {
     let Some(dir) = dir() else { return };
     run(&dir, "echo one | netchan send x").success();
-    let (mut node, url) = serve(&dir, "60s");
+    let (mut node, url) = serve(&dir, "3600s");
+    let tracer = Tracer::of(&node);
     wait_until("readiness", || get(&dir, &format!("{url}/ready")).ends_with(" 200").then_some(()));
     let _sender = dir.spawn_command(dir.shell("exec netchan send x <<<two"));
 
@@ -58,6 +87,10 @@ fn a_sync_that_hangs_shows_everywhere_and_a_stop_says_that_it_gives_up() {
 
     node.signal("TERM");
     node.wait_for_line_with(&["giving up the clean stop", "the disk"]);
+    wait_until("the node to exit while its sync hangs", || {
+        status(&node, "State").starts_with('Z').then_some(())
+    });
+    drop(tracer);
     node.wait().code(143);
 }
 
