@@ -4,7 +4,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -182,6 +182,12 @@ fn hub_behind(dir: &TestDir, line: Line) -> ([Process; 2], String) {
     ([start(dir, "", "exec netchan work calls --data-dir hub -- cat"), hub], link(address, line))
 }
 
+/// Each test starts hundreds of programs. Together they would starve a slow machine, and a starved peer misses its deadlines.
+fn run_alone() -> MutexGuard<'static, ()> {
+    static ALONE: Mutex<()> = Mutex::new(());
+    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Tries all cases at once, and fails with the complaints about all of them.
 fn for_all_cases(judge: impl Fn(&Case) -> Option<String> + Sync) {
     let complaints: Vec<String> = thread::scope(|scope| {
@@ -201,6 +207,7 @@ fn run(dir: &TestDir, hub: &str, command: &str) -> (Option<i32>, String) {
 }
 
 fn all_succeed(line: Line) {
+    let _alone = run_alone();
     let library = thread::spawn(move || {
         let dir = device();
         let (_hub, address) = hub_behind(&dir, line);
@@ -283,6 +290,7 @@ fn everything_works_with_a_round_trip_of_four_seconds() {
 
 #[test]
 fn commands_end_at_a_closed_port_and_at_a_frozen_node() {
+    let _alone = run_alone();
     // The system accepts connections for it, and nobody reads them.
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let addresses = [netchan_suite::free_address(), frozen.local_addr().unwrap()];
