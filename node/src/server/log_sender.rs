@@ -19,6 +19,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use netchan_proto::batch::compression::Readable;
 use netchan_proto::batch::{BatchHeader, BatchSpan};
+use netchan_proto::conn::Connection;
 use netchan_proto::filter::apply::Filtered;
 use netchan_proto::limits::{FILTER_TURN, MAX_DATA, MAX_OUTBOUND_BYTES, PROGRESS_INTERVAL};
 use netchan_proto::wire::{End, ErrorFrame, Gap, GapReason, Progress, StreamId};
@@ -26,6 +27,7 @@ use netchan_proto::{Compression, ErrorCode, Instant, Offset};
 use netchan_store::{Log, LogError, Part, Pass, TailRead, Watermark};
 
 pub(super) use self::waiting::Wait;
+use super::confirmations::Confirmations;
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded, filter_part, filter_tail_batch, read_by_key};
 use super::job_result::JobResult;
@@ -90,6 +92,7 @@ enum TailFilter {
 /// The state of one turn.
 struct Turn<'a> {
     shared: &'a mut Shared,
+    confirmations: &'a mut Confirmations,
     /// Bytes that may still be sent in this turn.
     bytes_left: usize,
     filter_steps: u64,
@@ -118,6 +121,12 @@ impl Turn<'_> {
             by_credit: room < space && room < self.bytes_left,
             may_wait: connection.has_outbound() && (self.shared.readers == 1 || self.bytes_left <= room),
         }
+    }
+
+    /// The connection, for DATA that was read from the log. The AWAIT frames for those records are queued before it.
+    fn connection_for_data(&mut self) -> &mut Connection {
+        self.confirmations.request(self.shared);
+        &mut self.shared.connection
     }
 
     fn count_sent(&mut self, bytes: usize, done: SentBatches, progress: &StreamProgress) {
@@ -166,12 +175,18 @@ impl LogSender {
     ///
     /// # Errors
     /// The frame that ends the stream.
-    pub(super) fn turn(&mut self, is_woken: bool, shared: &mut Shared) -> Result<Step, ErrorFrame> {
+    pub(super) fn turn(
+        &mut self,
+        is_woken: bool,
+        confirmations: &mut Confirmations,
+        shared: &mut Shared,
+    ) -> Result<Step, ErrorFrame> {
         if self.at_tail && !is_woken && !self.is_skip_due(shared.now) {
             return Ok(Step::Idle);
         }
         (self.at_tail, self.is_held_back) = (false, false);
-        let mut turn = Turn { shared, bytes_left: TURN_BYTES, filter_steps: 0, has_moved: false };
+        let mut turn =
+            Turn { shared, confirmations, bytes_left: TURN_BYTES, filter_steps: 0, has_moved: false };
         for _ in 0..TURN_STEPS {
             match self.step(&mut turn)? {
                 Flow::Continue => {}
@@ -220,7 +235,7 @@ impl LogSender {
                 self.queue_skip(turn.shared.now);
                 Ok(Flow::Continue)
             }
-            TailRead::Sealed(final_offset) => Ok(self.send_end(final_offset, turn.shared)),
+            TailRead::Sealed(final_offset) => Ok(self.send_end(final_offset, turn)),
             // Without credit, the receiver is told of the gap together with the next records: sending does not wake a stream that
             // waits for credit.
             TailRead::Gap { .. } if room.bytes == 0 && room.by_credit => Ok(Flow::Pause),
@@ -247,7 +262,7 @@ impl LogSender {
             }
             if let Some((bytes, done)) = filter.take_urgent(room.bytes) {
                 turn.count_sent(bytes.len(), done, &self.progress);
-                turn.shared.connection.data(self.stream, bytes);
+                turn.connection_for_data().data(self.stream, bytes);
             }
             return Some(Flow::Continue);
         }
@@ -265,7 +280,7 @@ impl LogSender {
     /// Sends batches that were read.
     fn send_run(&mut self, room: Room, turn: &mut Turn<'_>) -> Flow {
         let Some(run) = &mut self.run else { return Flow::Continue };
-        let (sent, done) = run.send(self.stream, room, &mut turn.shared.connection);
+        let (sent, done) = run.send(self.stream, room, turn.connection_for_data());
         self.batch_len = run.batch.len;
         if sent == 0 {
             let is_stalled = turn.shared.budget.is_stalled(turn.shared.now);
@@ -314,7 +329,7 @@ impl LogSender {
         // A slice would keep all of a large batch in memory for as long as the peer takes to read it.
         let is_large = bytes.len() > MAX_OUTBOUND_BYTES;
         let range = if is_large { Bytes::copy_from_slice(&range) } else { range };
-        turn.shared.connection.data(self.stream, range);
+        turn.connection_for_data().data(self.stream, range);
         self.next.skip += sent;
         let mut done = SentBatches::default();
         if sent == left {
@@ -399,16 +414,16 @@ impl LogSender {
     }
 
     /// Ends the stream of a sealed log.
-    fn send_end(&mut self, final_offset: Offset, shared: &mut Shared) -> Flow {
-        if self.progress.is_end_held_back() {
+    fn send_end(&mut self, final_offset: Offset, turn: &mut Turn<'_>) -> Flow {
+        if turn.confirmations.hold_back_end(turn.shared) {
             self.at_tail = true;
             return Flow::Pause;
         }
         // Of decompressed batches, the receiver would compute another one.
         if let Some(digest) = self.log.digest().filter(|_| !self.may_have_decompressed()) {
-            shared.connection.digest(self.stream, digest);
+            turn.shared.connection.digest(self.stream, digest);
         }
-        shared.connection.end(self.stream, End::Sealed { final_offset });
+        turn.shared.connection.end(self.stream, End::Sealed { final_offset });
         Flow::End
     }
 

@@ -11,6 +11,7 @@
 //! | `shared` | what its streams share |
 //! | `read_streams` | the order in which streams that read have their turns |
 //! | `read_stream`, `log_sender`, `filtering` | a stream that reads: its requests, its batches, its filter |
+//! | `confirmations` | what the receiver of such a stream is asked to confirm |
 //! | `publish_streams`, `publish_stream` | which of the streams that publish have a turn; one of them |
 //! | `watch_stream` | a stream that reports which channels exist, and where they end |
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
@@ -27,6 +28,7 @@
 
 mod call_finder;
 mod call_stream;
+mod confirmations;
 mod connection_budget;
 mod cursors;
 mod deletion;

@@ -1,7 +1,7 @@
 //! One stream that reads a log of this node, from OPEN to END.
 //!
-//! Owns the state of the stream: finding the start, waiting for its channel to exist, sending. Owns also what the receiver is
-//! asked to confirm. [`super::log_sender`] sends the records.
+//! Owns the state of the stream: finding the start, waiting for its channel to exist, sending. [`super::log_sender`] sends
+//! the records, and [`super::confirmations`] asks the receiver to confirm them.
 //!
 //! The records pass through memory, where their checksums are verified. `sendfile` after that check is a quarter slower, since each
 //! frame needs its own calls.
@@ -12,13 +12,13 @@ use std::task::{Context, Poll, Waker};
 
 use netchan_proto::batch::compression::Readable;
 use netchan_proto::limits::MAX_SEEKS;
-use netchan_proto::subscription::awaited::Awaited;
 use netchan_proto::wire::{
     End, ErrorFrame, Gap, GapReason, Open, Opened, ReaderKind, Seek, Seeked, StreamId, Truncated,
 };
 use netchan_proto::{ChannelName, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
 use netchan_store::{ChannelUse, Log, LogError, Pass, Store};
 
+use super::confirmations::Confirmations;
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded};
 use super::job_result::{JobResult, Resolved};
@@ -26,7 +26,6 @@ use super::log_sender::{LogSender, Wait};
 use super::read_memory::ReadPermit;
 use super::run::BytePosition;
 use super::shared::{Shared, Step};
-use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;
 use crate::wake::StreamWaker;
 
@@ -112,11 +111,7 @@ pub(super) struct ReadStream {
     waker: Waker,
     listed: ListedStream,
     /// Known once the start is found.
-    registration: Option<Registration>,
-    /// Offsets that the receiver was asked to confirm, and has not confirmed.
-    awaited: Awaited,
-    /// The last offset that it was asked to confirm.
-    last_asked: Offset,
+    confirmations: Option<Confirmations>,
 }
 
 impl ReadStream {
@@ -145,9 +140,7 @@ impl ReadStream {
             stream_waker,
             is_woken: true,
             listed,
-            registration: None,
-            awaited: Awaited::default(),
-            last_asked: Offset::ZERO,
+            confirmations: None,
         };
         stream.open_log(shared);
         stream
@@ -257,35 +250,16 @@ impl ReadStream {
         Step::Moved
     }
 
-    /// Registers the receiver with the log's registry, or its new start after a seek. What it was asked to confirm before does
-    /// not count any more.
+    /// Registers the receiver with the log's registry, or its new start after a seek.
     fn register(&mut self, log: &Log, next: Offset, shared: &Shared) {
-        self.awaited.clear();
-        self.last_asked = Offset::ZERO;
-        match &self.registration {
-            Some(registration) => registration.seek(next),
+        match &mut self.confirmations {
+            Some(confirmations) => confirmations.seek(next),
             None => {
                 let can_confirm = shared.connection.peer().is_some_and(|peer| peer.roles.has(Roles::TELLS));
                 let receivers = shared.node.receivers(log.id());
-                self.registration = Some(receivers.register(next, can_confirm, self.waker.clone()));
+                let registration = receivers.register(next, can_confirm, self.waker.clone());
+                self.confirmations = Some(Confirmations::new(self.id, registration));
             }
-        }
-    }
-
-    /// Asks the receiver to confirm the offsets that tasks wait for. Until it has, the end of the log is held back: the receiver
-    /// would close the stream.
-    fn request_confirmations(&mut self, shared: &mut Shared) {
-        let Some(registration) = &self.registration else { return };
-        while let Some(end) = registration.next_awaited(self.last_asked) {
-            if !self.awaited.push(end) {
-                break;
-            }
-            self.last_asked = end;
-            shared.connection.await_received(self.id, end);
-        }
-        let holds_back = !self.awaited.is_empty() && !shared.node.is_stopping();
-        if self.listed.progress().hold_back_end(holds_back) && !holds_back {
-            self.is_woken = true;
         }
     }
 
@@ -296,10 +270,8 @@ impl ReadStream {
             let text = format!("RECEIVED for offset {end}, beyond the channel's end");
             return self.fail(ErrorFrame::new(ErrorCode::PROTOCOL, text), shared);
         }
-        if self.awaited.take_up_to(end)
-            && let Some(registration) = &self.registration
-        {
-            registration.confirm(end);
+        if let Some(confirmations) = &mut self.confirmations {
+            confirmations.on_received(end);
         }
         Step::Idle
     }
@@ -374,13 +346,15 @@ impl ReadStream {
 
     /// Does what it can, up to the limits of a turn.
     pub(super) fn turn(&mut self, shared: &mut Shared) -> Step {
-        match &mut self.state {
-            State::Resolving => return Step::Idle,
-            State::Absent => return self.check_channel(shared),
-            State::Sending(_) => self.request_confirmations(shared),
-        }
-        let State::Sending(sender) = &mut self.state else { return Step::Idle };
-        match sender.turn(std::mem::take(&mut self.is_woken), shared) {
+        let (sender, confirmations) = match (&mut self.state, &mut self.confirmations) {
+            (State::Sending(sender), Some(confirmations)) => (sender, confirmations),
+            (State::Absent, _) => return self.check_channel(shared),
+            _ => return Step::Idle,
+        };
+        // A task can also wait for records that were sent already.
+        confirmations.request(shared);
+        self.is_woken |= confirmations.release_end(shared);
+        match sender.turn(std::mem::take(&mut self.is_woken), confirmations, shared) {
             Ok(step) => {
                 if step == Step::Moved {
                     self.on_credit(shared);
@@ -396,7 +370,7 @@ impl ReadStream {
         let State::Sending(sender) = &mut self.state else { return None };
         let (bytes, header) = sender.newest(shared)?;
         // After the read, so that a wait for this batch is seen. Its AWAIT has to come first.
-        self.registration.as_ref().filter(|registration| registration.is_alone())?;
+        self.confirmations.as_ref().filter(|confirmations| confirmations.is_alone())?;
         sender.send_newest(bytes, &header, shared);
         self.on_credit(shared);
         Some(())

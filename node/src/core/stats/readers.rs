@@ -31,8 +31,6 @@ pub(crate) struct SentBatches {
 pub(crate) struct StreamProgress {
     log: OnceLock<Log>,
     offset: Count,
-    /// The receiver still has to confirm records that a sender waits for, so it is not told the end of the log yet.
-    is_end_held_back: AtomicBool,
     is_worker: AtomicBool,
     /// Bytes that the receiving side still allows.
     pub(crate) credit: Count,
@@ -56,15 +54,6 @@ impl StreamProgress {
             counters.records_delivered.add(done.records);
             self.offset.set(next.0);
         }
-    }
-
-    /// Sets whether the end is held back, and returns whether it was.
-    pub(crate) fn hold_back_end(&self, held: bool) -> bool {
-        self.is_end_held_back() != held && self.is_end_held_back.swap(held, Ordering::Relaxed)
-    }
-
-    pub(crate) fn is_end_held_back(&self) -> bool {
-        self.is_end_held_back.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_offset(&self, next: Offset) {

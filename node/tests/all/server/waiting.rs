@@ -3,8 +3,10 @@
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use netchan_node::{Error, ErrorKind, Sender};
 use netchan_proto::conn::{ConnectionConfig, Event};
@@ -35,6 +37,19 @@ fn asked(link: &mut Link) -> Vec<u64> {
         _ => None,
     };
     events.into_iter().filter_map(asked).collect()
+}
+
+/// The AWAIT and DATA frames that the node has sent, in their order.
+fn awaits_and_data(link: &Link) -> Vec<FrameType> {
+    let mut rest = &link.said[PREFACE.len()..];
+    let mut kinds = Vec::new();
+    while let Some(header) = rest.first_chunk::<FRAME_HEADER_LEN>() {
+        let header = FrameHeader::decode(header).unwrap();
+        kinds.push(header.kind);
+        rest = &rest[FRAME_HEADER_LEN + header.len as usize..];
+    }
+    kinds.retain(|kind| [FrameType::AWAIT, FrameType::DATA].contains(kind));
+    kinds
 }
 
 fn confirm(link: &mut Link, id: StreamId, end: u64) {
@@ -101,22 +116,54 @@ fn await_is_sent_before_the_record() {
     let sender = sender(&node);
     let mut link = confirming_receiver(&node);
     let id = link.read("my_log", Start::Earliest);
-    let said = link.said.len();
     let mut sending = pin!(sender.send_to(1, "x"));
     assert!(poll(sending.as_mut()).is_pending());
     link.pump();
-    let mut rest = &link.said[said.max(PREFACE.len())..];
-    let mut kinds = Vec::new();
-    while let Some(header) = rest.first_chunk::<FRAME_HEADER_LEN>() {
-        let header = FrameHeader::decode(header).unwrap();
-        kinds.push(header.kind);
-        rest = &rest[FRAME_HEADER_LEN + header.len as usize..];
-    }
-    kinds.retain(|kind| [FrameType::AWAIT, FrameType::DATA].contains(kind));
-    assert_eq!(kinds, [FrameType::AWAIT, FrameType::DATA]);
+    assert_eq!(awaits_and_data(&link), [FrameType::AWAIT, FrameType::DATA]);
     assert!(poll(sending.as_mut()).is_pending(), "it was sent, and not received");
     confirm(&mut link, id, 1);
     assert_eq!(comes_to(sending).offset(), Some(Offset(0)));
+}
+
+/// The same for a record that another thread sends in the middle of the stream's turn. A backlog makes that turn long.
+#[test]
+fn await_is_sent_before_a_record_that_arrives_during_a_turn() {
+    const BACKLOG: u64 = 300;
+    for _ in 0..20 {
+        let node = TestNode::new();
+        let sender = sender(&node);
+        let mut link = confirming_receiver(&node);
+        link.commits = None;
+        link.read("my_log", Start::Earliest);
+        node.fill(&node.log("my_log"), BACKLOG, true);
+
+        let mut sending = Box::pin(sender.send_to(1, "x"));
+        let is_running = AtomicBool::new(false);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                is_running.store(true, Ordering::SeqCst);
+                spin_until(|| node.core.status().counters.records_delivered() > Some(0));
+                assert!(poll(sending.as_mut()).is_pending());
+                node.commit();
+            });
+            spin_until(|| is_running.load(Ordering::SeqCst));
+            link.pump();
+        });
+        link.pump();
+
+        let frames = awaits_and_data(&link);
+        assert!(frames.contains(&FrameType::AWAIT));
+        assert_eq!(frames.last(), Some(&FrameType::DATA));
+    }
+}
+
+/// A thread that sleeps would wake up after the turn.
+fn spin_until(is_met: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_met() {
+        assert!(began.elapsed() < Duration::from_secs(60), "the other thread does not go on");
+        thread::yield_now();
+    }
 }
 
 /// A receiver that begins later does not have the record; one that confirmed it and left still counts.
