@@ -3,10 +3,9 @@
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use netchan_node::{Error, ErrorKind, Sender};
 use netchan_proto::conn::{ConnectionConfig, Event};
@@ -137,32 +136,21 @@ fn await_is_sent_before_a_record_that_arrives_during_a_turn() {
         link.read("my_log", Start::Earliest);
         node.fill(&node.log("my_log"), BACKLOG, true);
 
-        let mut sending = Box::pin(sender.send_to(1, "x"));
-        let is_running = AtomicBool::new(false);
+        let mut sending = pin!(sender.send_to(1, "x"));
         thread::scope(|scope| {
-            scope.spawn(|| {
-                is_running.store(true, Ordering::SeqCst);
-                spin_until(|| node.core.status().counters.records_delivered() > Some(0));
-                assert!(poll(sending.as_mut()).is_pending());
-                node.commit();
-            });
-            spin_until(|| is_running.load(Ordering::SeqCst));
-            link.pump();
+            let pumping = scope.spawn(|| link.pump());
+            // A thread that sleeps would wake up after the turn.
+            while node.core.status().counters.records_delivered() == Some(0) && !pumping.is_finished() {
+                thread::yield_now();
+            }
+            assert!(poll(sending.as_mut()).is_pending());
+            node.commit();
         });
         link.pump();
 
         let frames = awaits_and_data(&link);
         assert!(frames.contains(&FrameType::AWAIT));
         assert_eq!(frames.last(), Some(&FrameType::DATA));
-    }
-}
-
-/// A thread that sleeps would wake up after the turn.
-fn spin_until(is_met: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_met() {
-        assert!(began.elapsed() < Duration::from_secs(60), "the other thread does not go on");
-        thread::yield_now();
     }
 }
 
