@@ -1,4 +1,4 @@
-//! What the receiver of one stream is asked to confirm (AWAIT), and has confirmed (RECEIVED).
+//! Tracks the delivery confirmations of one stream: sends AWAIT frames and handles the RECEIVED replies.
 //!
 //! A receiver confirms a record as it hands it out only if the AWAIT has come first; otherwise the sender waits until the
 //! receiving program asks for the next record. Another thread can register a wait and append its record at any moment. So a
@@ -59,17 +59,20 @@ impl Confirmations {
         }
     }
 
-    /// Whether END must wait for a confirmation: the receiver would close the stream without it.
+    /// Sends any pending AWAIT frames, and returns true if END must wait for their replies. A receiver that got END first
+    /// would close the stream without confirming.
     pub(super) fn hold_back_end(&mut self, shared: &mut Shared) -> bool {
         self.request(shared);
         self.is_end_held_back = self.is_outstanding(shared);
         self.is_end_held_back
     }
 
-    /// True, once, when an END that was held back may be sent.
+    /// Returns true, once, when an END that was held back may be sent.
     pub(super) fn release_end(&mut self, shared: &Shared) -> bool {
         let is_released = self.is_end_held_back && !self.is_outstanding(shared);
-        self.is_end_held_back &= !is_released;
+        if is_released {
+            self.is_end_held_back = false;
+        }
         is_released
     }
 
