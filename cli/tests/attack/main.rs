@@ -41,14 +41,35 @@ fn run_alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Peak memory of a process in KiB, without the pages of its code, which in a debug build are the larger part.
-fn peak_memory(node: &Process) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let kib = |name| -> usize {
+/// Watches the memory of a process without the pages of its code, which in a debug build are the larger part.
+struct Memory {
+    status_path: String,
+    /// The most code that was resident, in KiB. The system may reclaim those pages, and the peak still includes them.
+    most_code: usize,
+}
+
+impl Memory {
+    fn of(node: &Process) -> Memory {
+        let mut memory = Memory { status_path: format!("/proc/{}/status", node.child.id()), most_code: 0 };
+        memory.note_code();
+        memory
+    }
+
+    fn note_code(&mut self) {
+        self.most_code = self.most_code.max(self.kib("RssFile"));
+    }
+
+    /// The peak so far, in KiB.
+    fn peak(&mut self) -> usize {
+        self.note_code();
+        self.kib("VmHWM") - self.most_code
+    }
+
+    fn kib(&self, name: &str) -> usize {
+        let status = std::fs::read_to_string(&self.status_path).unwrap();
         let line = status.lines().find(|line| line.starts_with(name)).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
-    };
-    kib("VmHWM") - kib("RssFile")
+    }
 }
 
 struct Client {
@@ -157,7 +178,7 @@ fn silent_connections_do_not_block_new_clients() {
     let _good = Client::ready(&address);
     let error = silent[0].next().unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::CALM), "{error}");
-    assert!(peak_memory(&node) < MAX_KIB);
+    assert!(Memory::of(&node).peak() < MAX_KIB);
 }
 
 /// The beginning of a TLS connection.
@@ -196,7 +217,8 @@ fn half_open_handshakes_disturb_nobody(dir: &TestDir) {
         .collect();
     let got = dir.run(&format!("recv --from earliest --no-follow --tls always {address}/lines")).success();
     assert_eq!(got.stdout, b"one\n");
-    assert!(peak_memory(&node) < MAX_KIB, "{} KiB", peak_memory(&node));
+    let most = Memory::of(&node).peak();
+    assert!(most < MAX_KIB, "{most} KiB");
     drop(half_open);
     let broken = answer(&address, &[0x16, 3, 1, 0, 4, 1, 0, 0, 0]);
     assert_eq!(broken.first(), Some(&21), "an alert of TLS: {broken:?}");
@@ -252,7 +274,8 @@ fn a_node_stays_small_and_serves_a_receiver_among_broken_peers() {
     let _alone = run_alone();
     let dir = TestDir::new();
     let (node, address, bytes) = attacked(&dir);
-    let before = peak_memory(&node);
+    let mut memory = Memory::of(&node);
+    let before = memory.peak();
     let attack = Attack::on(&address, sizes());
     settled(&attack, sizes());
     // Each frame in each state once, or a minute.
@@ -261,8 +284,9 @@ fn a_node_stays_small_and_serves_a_receiver_among_broken_peers() {
     while Seen::of(&attack.seen.rubbish) < rubbish {
         receive(&dir, &address, bytes);
         rounds += 1;
+        memory.note_code();
     }
-    let most = peak_memory(&node);
+    let most = memory.peak();
     println!("{before} KiB before, at most {most} KiB; {rounds} times received; {:?}", attack.seen);
     drop(attack);
     let lines = node.stderr().lines().count();
@@ -278,7 +302,8 @@ fn a_receiver_keeps_its_rate_among_broken_peers() {
     let dir = TestDir::new();
     let (node, address, bytes) = attacked(&dir);
     let discard = Discard::open();
-    let rate = |target: &str| {
+    let mut memory = Memory::of(&node);
+    let mut rate = |target: &str| {
         let attack = Attack::on(target, sizes());
         settled(&attack, sizes());
         let since = Instant::now();
@@ -286,6 +311,7 @@ fn a_receiver_keeps_its_rate_among_broken_peers() {
         while times == 0 || (is_full() && since.elapsed() < Duration::from_secs(6)) {
             receive(&dir, &address, bytes);
             times += 1;
+            memory.note_code();
         }
         (bytes * times) as f64 / since.elapsed().as_secs_f64() / 1e6
     };
@@ -305,7 +331,8 @@ fn a_receiver_keeps_its_rate_among_broken_peers() {
         .collect();
     ratios.sort_by(f64::total_cmp);
     let median = ratios[ratios.len() / 2];
-    println!("median {median:.3}; at most {} KiB", peak_memory(&node));
-    assert!(peak_memory(&node) < MAX_KIB);
+    let most = memory.peak();
+    println!("median {median:.3}; at most {most} KiB");
+    assert!(most < MAX_KIB, "{most} KiB");
     assert!(!is_full() || median >= 0.9, "{median}");
 }
