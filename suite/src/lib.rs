@@ -15,6 +15,7 @@
 //! | `network` | a network namespace for a test that listens beyond loopback |
 //! | `minio`, `nats` | an S3 server and a NATS server on loopback |
 //! | `ports` | free ports that no other test gets |
+//! | `token` | a token for each test that forms a cluster |
 //! | `os` | socket pairs on each platform |
 //! | `skip` | reports tests that cannot run on this machine |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
@@ -37,6 +38,7 @@ mod runtime;
 mod runtimes;
 pub mod scenarios;
 mod skip;
+mod token;
 
 pub use minio::{Minio, s3_env};
 pub use nats::NatsServer;
@@ -46,6 +48,7 @@ pub use pair::{Pair, payload};
 pub use ports::{free_address, free_port};
 pub use runtime::{Output, TestRuntime};
 pub use skip::{skip, tool};
+pub use token::cluster_token;
 
 /// Longer than a scenario takes on a slow and busy machine.
 const LIMIT: Duration = Duration::from_secs(240);

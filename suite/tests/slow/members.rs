@@ -10,7 +10,7 @@ use netchan_node::api::prelude::{Counter, ErrorKind, MemberEvent, NewRecord, Nod
 use netchan_node::{Node, NodeBuilder, Tokens};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::TestRuntime;
+use netchan_suite::{TestRuntime, cluster_token};
 use netchan_tokio::Tokio;
 use tempfile::TempDir;
 
@@ -43,7 +43,7 @@ impl<Rt: TestRuntime> Host<Rt> {
         let seeds = seeds.into_iter().map(|seed| seed.to_string());
         let builder = NodeBuilder::<Rt>::default().data_dir(dir.path()).shared(cfg!(unix));
         let builder = builder.listen(address.to_string()).name(name);
-        let builder = builder.token("secret").join(seeds);
+        let builder = builder.token(cluster_token()).join(seeds);
         let node = Rt::wait(move || builder.start()).unwrap();
         Host { members: node.members().unwrap(), node, dir }
     }
@@ -395,7 +395,7 @@ fn a_seed_that_does_not_reply_delays_no_search<Rt: TestRuntime>() {
     assert_eq!(recv(&member.node, "nowhere"), Err(ErrorKind::NoChannel));
 
     let seeds = [silent, sender.address()].map(|seed| seed.to_string());
-    let builder = NodeBuilder::<Rt>::default().token("secret").find_through(seeds);
+    let builder = NodeBuilder::<Rt>::default().token(cluster_token()).find_through(seeds);
     let away = Rt::wait(move || builder.start()).unwrap();
     assert_eq!(recv(&away, "now"), Ok("record".into()));
 }
@@ -410,7 +410,8 @@ fn a_program_beside_a_member_asks_the_nodes_that_it_names_once<Rt: TestRuntime>(
         Rt::wait(move || node.status("")).unwrap().counters.get(Counter::CONNECTIONS_ACCEPTED).unwrap()
     };
     let before = accepted();
-    let builder = NodeBuilder::<Rt>::default().data_dir(member.dir.path()).shared(true).token("secret");
+    let builder =
+        NodeBuilder::<Rt>::default().data_dir(member.dir.path()).shared(true).token(cluster_token());
     let builder = builder.find_through([seed.address().to_string()]);
     let beside = Rt::wait(move || builder.start()).unwrap();
     let builder = beside.receiver("nowhere");
@@ -437,7 +438,7 @@ fn a_node_is_received_from_at_the_address_that_answered<Rt: TestRuntime>() {
     let sender = Host::<Rt>::start("sender", &[]);
     sender.send_record("now");
     let place = format!("localhost:{}", sender.address().port());
-    let builder = NodeBuilder::<Rt>::default().token("secret").find_through([&place]);
+    let builder = NodeBuilder::<Rt>::default().token(cluster_token()).find_through([&place]);
     let node = Rt::wait(move || builder.start()).unwrap();
     let builder = node.receiver("now").from(Start::Earliest);
     let listed = Rt::wait(move || node.list_members(place)).unwrap();
@@ -460,13 +461,14 @@ fn a_node_that_joined_no_cluster_has_no_members<Rt: TestRuntime>() {
 fn a_waiting_receiver_finds_its_channel_on_a_node_that_joins_a_cluster_later<Rt: TestRuntime>() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let start = |listen: &str, is_member: bool| {
-        let builder = NodeBuilder::<Rt>::default().data_dir(dirs[0].path()).listen(listen).token("secret");
+        let builder =
+            NodeBuilder::<Rt>::default().data_dir(dirs[0].path()).listen(listen).token(cluster_token());
         let builder = if is_member { builder.join([""; 0]) } else { builder };
         Rt::wait(move || builder.start()).unwrap()
     };
     let node = start(&netchan_suite::free_address().to_string(), false);
     let address = node.local_addr().unwrap().to_string();
-    let builder = NodeBuilder::<Rt>::default().data_dir(dirs[1].path()).token("secret");
+    let builder = NodeBuilder::<Rt>::default().data_dir(dirs[1].path()).token(cluster_token());
     let builder = builder.find_through([&address]);
     let here = Rt::wait(move || builder.start()).unwrap();
     let builder = here.receiver("later").follow(false);

@@ -13,7 +13,8 @@ use super::dropping::DropAfter;
 pub(crate) async fn talk<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     let (counts, rng) = (fixture.counts, &mut fastrand::Rng::with_seed(seed));
     let (near_dir, far_dir) = (tempdir().unwrap(), tempdir().unwrap());
-    let builder = || NodeBuilder::<A>::default().listen("127.0.0.1:0").token("secret");
+    let token = near_dir.path().display().to_string(); // keeps the nodes of other schedules out
+    let builder = || NodeBuilder::<A>::default().listen("127.0.0.1:0").token(&token);
     let near = A::future(builder().data_dir(near_dir.path()).join([""; 0]).start()).await.unwrap();
     let seeds = [near.local_addr().unwrap().to_string()];
     let far = A::future(builder().data_dir(far_dir.path()).join(seeds).start()).await.unwrap();
