@@ -228,6 +228,17 @@ impl Process {
         self.child.try_wait().unwrap().is_none()
     }
 
+    /// An amount of memory from the status of `netchan`, such as `RssAnon`, in KiB. `None` if the program does not run.
+    pub(crate) fn memory_kib(&self, name: &str) -> Option<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).ok()?;
+        let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        // For a moment after its start, a process still has the name and the memory of the test.
+        if field("Name")?.trim() != "netchan" {
+            return None;
+        }
+        field(name)?.split_whitespace().next()?.parse().ok()
+    }
+
     /// Sends SIGKILL.
     pub(crate) fn kill(mut self) -> Output {
         self.child.kill().unwrap();

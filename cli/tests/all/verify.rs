@@ -152,13 +152,6 @@ fn a_channel_that_was_being_deleted_in_place_is_not_damaged() {
     }
 }
 
-/// The most memory that a running process has used, in KiB.
-fn peak(process: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    line.split_whitespace().next()?.parse().ok()
-}
-
 /// The most memory that `verify` uses for so many records of 1 KiB, in KiB.
 fn peak_for(records: usize) -> u64 {
     let dir = TestDir::new();
@@ -167,7 +160,7 @@ fn peak_for(records: usize) -> u64 {
     let mut verify = dir.spawn("verify");
     let mut most = 0;
     wait_until("verify to end", || {
-        most = most.max(peak(verify.child.id()).unwrap_or(0));
+        most = most.max(verify.memory_kib("VmHWM").unwrap_or(0));
         (!verify.is_running()).then_some(())
     });
     let done = verify.wait().success();

@@ -17,9 +17,7 @@ const MEMORY_KIB: u64 = 44 << 10;
 
 /// The memory of the process without the pages of its code, of which a debug build has about 50 MB.
 fn data_kib(process: &Process) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    line.and_then(|line| line.trim().trim_end_matches(" kB").parse().ok()).unwrap_or(0)
+    process.memory_kib("RssAnon").unwrap_or(0)
 }
 
 fn watched(mut process: Process) -> Output {
