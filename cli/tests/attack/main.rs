@@ -25,7 +25,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use crate::program::{Process, TIMEOUT, TestDir, wait_until};
 
 /// Limit for the memory of the node, beside its code.
-const MAX_KIB: usize = 40 << 10;
+const MAX_KIB: u64 = 40 << 10;
 
 fn is_full() -> bool {
     std::env::var("NETCHAN_ATTACK").is_ok_and(|how| how == "full")
@@ -42,33 +42,27 @@ fn run_alone() -> MutexGuard<'static, ()> {
 }
 
 /// Watches the memory of a process without the pages of its code, which in a debug build are the larger part.
-struct Memory {
-    status_path: String,
+struct Memory<'a> {
+    node: &'a Process,
     /// The most code that was resident, in KiB. The system may reclaim those pages, and the peak still includes them.
-    most_code: usize,
+    most_code: u64,
 }
 
-impl Memory {
-    fn of(node: &Process) -> Memory {
-        let mut memory = Memory { status_path: format!("/proc/{}/status", node.child.id()), most_code: 0 };
+impl Memory<'_> {
+    fn of(node: &Process) -> Memory<'_> {
+        let mut memory = Memory { node, most_code: 0 };
         memory.note_code();
         memory
     }
 
     fn note_code(&mut self) {
-        self.most_code = self.most_code.max(self.kib("RssFile"));
+        self.most_code = self.most_code.max(self.node.memory_kib("RssFile").unwrap());
     }
 
     /// The peak so far, in KiB.
-    fn peak(&mut self) -> usize {
+    fn peak(&mut self) -> u64 {
         self.note_code();
-        self.kib("VmHWM") - self.most_code
-    }
-
-    fn kib(&self, name: &str) -> usize {
-        let status = std::fs::read_to_string(&self.status_path).unwrap();
-        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+        self.node.memory_kib("VmHWM").unwrap() - self.most_code
     }
 }
 

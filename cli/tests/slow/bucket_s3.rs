@@ -264,9 +264,7 @@ fn a_channel_of_ten_times_the_local_size_is_read_back_in_bounded_memory() {
     wait_until("eviction", || (on_disk_mib() <= 2 * local_mib).then_some(()));
     machine.assert_has_input_of(&machine);
 
-    let status = fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-    let peak_mib = peak.unwrap().parse::<u64>().unwrap() >> 10;
+    let peak_mib = node.memory_kib("VmHWM").unwrap() >> 10;
     eprintln!(
         "{} MiB read back, {} MiB on the disk, peak memory {peak_mib} MiB",
         10 * local_mib,

@@ -26,9 +26,7 @@ fn scrape_until(address: &str, what: &str, shown: impl Fn(&Metrics) -> bool) -> 
 }
 
 fn memory(node: &Process) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+    node.memory_kib("VmRSS").unwrap() << 10
 }
 
 #[test]
