@@ -17,9 +17,12 @@ fn full_disk(world: &mut World) -> Outcome {
     world.must("on_small_disk && fill && truncate --size -3M small/filler")?;
     world.operate()?;
     // The node notices the shortage when it writes the first of them.
-    // The cleaning of a map may make room again before the next one comes, but does not keep up for long.
-    let tries = if world.model.is_map { 30 } else { 3 };
-    match (0..tries).try_for_each(|_| world.send_large(&["pad"], 900_000)) {
+    // The cleaning of a map frees the values that were replaced, so only new keys are sure to fill the disk again.
+    let keys = match world.model.is_map {
+        true => (0..30).map(|_| world.fresh("pad")).collect(),
+        false => vec!["pad".to_owned(); 3],
+    };
+    match keys.iter().try_for_each(|key| world.send_large(&[key], 900_000)) {
         Err(End::Refused(why)) if world.model.is_sealed || why.contains("DISK_FULL") => {}
         other => return world.wrong(format_args!("a record for a full disk: {other:?}")),
     }
