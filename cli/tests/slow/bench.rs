@@ -118,7 +118,8 @@ fn an_interrupted_bench_deletes_its_files() {
 #[test]
 fn a_soak_loses_no_record_and_is_plotted() {
     let dir = TestDir::new();
-    let done = dir.run("bench soak --minutes 0.05 --size 1K --keep-size 8M --json --plots drawn --dir .");
+    // The channel keeps the whole run, so a receiver that gets no processor for a while misses nothing.
+    let done = dir.run("bench soak --minutes 0.05 --size 10 --keep-size 4G --json --plots drawn --dir .");
     let all: Value = serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{}", done.stderr));
     assert_eq!(all["nothing_missing"], true, "{all}");
     let verdicts = all["verdicts"].as_array().unwrap();
@@ -129,6 +130,15 @@ fn a_soak_loses_no_record_and_is_plotted() {
         ["memory", "descriptors", "threads"]
     );
     assert!(std::fs::read_to_string(dir.path("drawn/soak.svg")).unwrap().contains("polyline"));
+}
+
+#[test]
+fn a_soak_that_deletes_old_records_misses_some_only_with_a_gap() {
+    let done = TestDir::new().run("bench soak --minutes 0.05 --size 1K --keep-size 8M --json --dir .");
+    let all: Value = serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{}", done.stderr));
+    let has_gaps = all["figures"]["gaps"].as_f64().unwrap() > 0.0;
+    assert_eq!(all["nothing_missing"], !has_gaps, "{all}");
+    assert!(!has_gaps || !done.status.success(), "a gap fails the run: {all}");
 }
 
 #[test]
