@@ -125,8 +125,7 @@ pub use netchan_smol as smol;
 pub use netchan_std as blocking;
 #[cfg(feature = "bucket")]
 pub use netchan_store_bucket as bucket;
-// The other names have their pages in the modules, which `.ci/house` checks. Hiding them here hides nothing from `.ci/semver`, which
-// checks each in the crate that defines it.
+// The other names have their pages in the modules, which `.ci/house` checks.
 #[cfg(feature = "tokio")]
 #[doc(hidden)]
 pub use netchan_tokio::*;
@@ -146,17 +145,6 @@ pub mod generic {
         PartitionedSender, PatternBuilder, PatternReceiver, PushBuilder, Receiver, ReceiverBuilder,
         SenderBuilder, Worker, WorkerBuilder,
     };
-}
-
-/// The earlier name of the module `blocking`. It also has the standard library's items, so that paths such as
-/// `std::time::Duration` mean the same after `use netchan::*`.
-#[cfg(feature = "std")]
-#[cfg_attr(docsrs, doc(hidden))] // Elsewhere, the check of SemVer would take it for removed.
-pub mod std {
-    #[doc(no_inline)]
-    pub use ::std::*;
-    #[doc(no_inline)]
-    pub use netchan_std::*;
 }
 
 /// Runs the examples of these pages as tests.

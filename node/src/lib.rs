@@ -23,7 +23,6 @@
 pub mod api;
 pub mod client;
 pub mod core;
-mod deprecated;
 pub mod driver;
 pub mod error;
 pub mod event;
@@ -49,7 +48,6 @@ pub use client::request::{PendingRequest, listed_channels};
 pub use core::config::{Limits, NodeConfig};
 pub use core::node::NodeCore;
 pub use core::tokens::Tokens;
-pub use deprecated::*;
 pub use driver::Runtime;
 pub use error::{Error, ErrorCause, ErrorKind};
 pub use event::{Event, Events};

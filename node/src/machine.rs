@@ -57,19 +57,7 @@ pub trait Machine: Send {
 /// [`disconnected`](Machine::disconnected).
 pub trait ConnectingMachine: Machine {
     /// Whether to connect a byte stream now. If not, ask again at the [`deadline`](Machine::deadline) or when woken.
-    ///
-    /// Every implementation must define it. The default only serves those that define it by its old name, `wants_dial`: the two
-    /// defaults call each other.
-    fn wants_connect(&self, now: Instant) -> bool {
-        #[allow(deprecated)]
-        self.wants_dial(now)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `wants_connect`")]
-    fn wants_dial(&self, now: Instant) -> bool {
-        self.wants_connect(now)
-    }
+    fn wants_connect(&self, now: Instant) -> bool;
 
     /// The peer has accepted an attempt to connect. The time to give up counts from here until the attempt fails.
     fn connecting(&mut self, _now: Instant) {}
@@ -161,10 +149,3 @@ impl From<ConnectionError> for DisconnectReason {
         DisconnectReason::Connection(error)
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "use `ConnectingMachine`")]
-pub use ConnectingMachine as Dialling;
-#[doc(hidden)]
-#[deprecated(note = "use `DisconnectReason`")]
-pub type Lost = DisconnectReason;

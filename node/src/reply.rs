@@ -122,19 +122,6 @@ impl<T> fmt::Debug for ReplyFuture<T> {
     }
 }
 
-#[doc(hidden)]
-#[deprecated(note = "use `ReplySender`")]
-pub type Owed<T> = ReplySender<T>;
-#[doc(hidden)]
-#[deprecated(note = "use `ReplyFuture`")]
-pub type Promised<T> = ReplyFuture<T>;
-
-#[doc(hidden)]
-#[deprecated(note = "use `oneshot`")]
-pub fn promise<T>() -> (ReplySender<T>, ReplyFuture<T>) {
-    oneshot()
-}
-
 #[cfg(all(test, loom))]
 mod models {
     use super::*;

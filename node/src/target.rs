@@ -337,12 +337,6 @@ fn refuse(text: &str, why: &str) -> Error {
         .with_cause(absolute_path(text))
 }
 
-#[doc(hidden)]
-#[deprecated(note = "use `parse_prefix`")]
-pub fn parse_place(text: &str) -> Result<(Option<Remote>, NamePrefix), Error> {
-    parse_prefix(text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

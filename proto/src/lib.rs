@@ -155,7 +155,6 @@ pub mod conn;
 pub mod copy;
 pub mod crc;
 pub mod cursor;
-mod deprecated;
 pub mod error_code;
 pub mod filter;
 pub mod groups;
@@ -185,8 +184,6 @@ pub use batch::record::{AsRecord, NewRecord, Record, RecordRef};
 pub use batch::{BorrowedRecord, RecordBatch};
 pub use conn::auth::{Side, Token};
 pub use cursor::{CursorName, Positions};
-#[doc(hidden)]
-pub use deprecated::*;
 pub use error_code::ErrorCode;
 pub use filter::{Filter, FilterError};
 pub use holder::Holder;

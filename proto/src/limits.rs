@@ -332,6 +332,3 @@ pub const MAX_DATA_OBJECT: u32 = 16 << 20;
 
 /// A disk counts as stalled once a write or sync has waited this long. A healthy one under load takes a second or two at worst.
 pub const DISK_STALL: Duration = Duration::from_secs(5);
-
-mod deprecated;
-pub use deprecated::*;

@@ -51,7 +51,6 @@ mod cluster_file;
 mod counters;
 mod cursor_entry;
 mod cursors;
-mod deprecated;
 mod error;
 mod journal;
 mod link;
@@ -71,7 +70,6 @@ mod table_sizes;
 pub use clock::{Clock, SystemClock};
 pub use cluster_file::ClusterFile;
 pub use cursors::{CursorError, Cursors, GroupState, StoredGroup};
-pub use deprecated::*;
 pub use error::{AppendError, KeyCheck, LogError, StoreError};
 #[doc(hidden)]
 pub use journal::is_foreign as has_foreign_journal;

@@ -10,7 +10,6 @@ mod embedding;
 mod error_facts;
 mod failures;
 mod fleets;
-mod glob_imports;
 mod many_channels;
 mod recipes;
 mod restarts;

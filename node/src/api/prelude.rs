@@ -40,8 +40,6 @@ pub use crate::client::pattern::{ChannelPositions, MERGE_WINDOW, Received};
 pub use crate::client::publisher::Producer;
 pub use crate::core::config::Limits;
 pub use crate::core::tokens::Tokens;
-#[allow(deprecated)]
-pub use crate::driver::Left;
 pub use crate::driver::{Located, ShutdownReport, TlsMode};
 pub use crate::error::{Error, ErrorCause, ErrorKind};
 pub use crate::event::Event;

@@ -38,8 +38,6 @@ mod vanished;
 mod waiting;
 mod write_vectored;
 
-#[allow(deprecated)]
-pub use self::node_runtime::Left;
 pub use self::node_runtime::{NodeRuntime, ShutdownReport};
 pub use self::read_size::ReadSize;
 pub use self::runtime::{

@@ -149,11 +149,6 @@ impl ShutdownReport {
     }
 }
 
-/// The earlier name of [`ShutdownReport`].
-#[doc(hidden)]
-#[deprecated(note = "use `ShutdownReport`")]
-pub type Left = ShutdownReport;
-
 /// The shared state of a node.
 #[derive(Debug)]
 pub struct NodeRuntime<Rt: Runtime> {

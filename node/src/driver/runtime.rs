@@ -179,12 +179,6 @@ pub trait TaskHandle: Future<Output = ()> + Send + Unpin + 'static {
     /// Whether the task has ended.
     fn is_finished(&self) -> bool;
 
-    #[doc(hidden)]
-    #[deprecated(note = "use `is_finished`")]
-    fn has_ended(&self) -> bool {
-        self.is_finished()
-    }
-
     /// Cancels the task; ready when everything that it owned is dropped.
     fn end(self) -> BoxFuture<()>;
 }
@@ -354,36 +348,6 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     fn adapt(config: NodeConfig) -> NodeConfig {
         config
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `run`")]
-    fn give<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Self::Output<T> {
-        Self::run(work)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `timer`")]
-    fn alarm(&self) -> Self::Timer {
-        self.timer()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `spawn_blocking`")]
-    fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BoxFuture<Result<T, Error>> {
-        Self::spawn_blocking(work)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `connect_unix`")]
-    fn call_socket(path: &Path) -> BoxFuture<io::Result<Self::Stream>> {
-        Self::connect_unix(path)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `listen_unix`")]
-    fn listen_socket(path: &Path) -> io::Result<Option<Self::Listener>> {
-        Self::listen_unix(path)
-    }
 }
 
 /// A runtime that can use an `S` as a byte stream.
@@ -393,12 +357,6 @@ pub trait FromStream<S>: Runtime {
     /// # Errors
     /// Errors of the operating system.
     fn from_stream(stream: S) -> io::Result<Self::Stream>;
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `from_stream`")]
-    fn bring(stream: S) -> io::Result<Self::Stream> {
-        Self::from_stream(stream)
-    }
 }
 
 /// A runtime that can get byte streams from a closure that returns `C`.
@@ -407,12 +365,4 @@ pub trait ConnectWith<C>: Runtime {
     fn connector(
         connect: impl FnMut() -> C + Send + 'static,
     ) -> Box<dyn FnMut() -> BoxFuture<io::Result<Self::Stream>> + Send>;
-
-    #[doc(hidden)]
-    #[deprecated(note = "use `connector`")]
-    fn connects(
-        connect: impl FnMut() -> C + Send + 'static,
-    ) -> Box<dyn FnMut() -> BoxFuture<io::Result<Self::Stream>> + Send> {
-        Self::connector(connect)
-    }
 }

@@ -4,7 +4,6 @@
 mod client;
 mod compression;
 mod data_dir;
-mod earlier_names;
 mod publishing;
 mod scripted_node;
 mod served_node;

@@ -80,10 +80,3 @@ pub use table::{Access, Message, Reply, Request};
 pub use token_rights::TokenRights;
 pub use watch::{Watch, Watched, WatchedChannel};
 pub use work::{Assign, Call, GroupInfo, GroupsReply, QueueInfo, QueuesReply, Work};
-
-#[doc(hidden)]
-#[deprecated(note = "use `SettingsChange`")]
-pub type Keep = SettingsChange;
-#[doc(hidden)]
-#[deprecated(note = "use `WatchedChannel`")]
-pub type Made = WatchedChannel;

@@ -148,12 +148,6 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// The bytes cannot be read without waiting for the disk. [`read_at`](Self::read_at) may succeed.
     fn try_read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        #[allow(deprecated)] // an implementation may define it by its old name
-        self.read_at_now(into, at)
-    }
-    #[doc(hidden)]
-    #[deprecated(note = "use `try_read_at`")]
-    fn read_at_now(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
         let _ = (into, at);
         Err(io::ErrorKind::WouldBlock.into())
     }

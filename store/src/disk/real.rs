@@ -273,11 +273,6 @@ impl DiskFile for RealFile {
     }
 
     #[cfg(target_os = "linux")]
-    fn read_at_now(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        self.try_read_at(into, at)
-    }
-
-    #[cfg(target_os = "linux")]
     fn try_read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
         os::try_read_at(&self.0, into, at)
     }

@@ -77,10 +77,6 @@ pub struct RepairReport {
     pub steps: Vec<RepairStep>,
     /// Damage that was left as it was.
     pub unrepaired: Vec<Unrepaired>,
-    /// A copy of `unrepaired`.
-    #[doc(hidden)]
-    #[deprecated(note = "use `unrepaired`")]
-    pub left: Vec<Unrepaired>,
     /// The number of further steps.
     pub more_steps: u64,
 }
@@ -128,10 +124,7 @@ impl Repair<'_> {
     /// Reports damage that stays. `what` says what is wrong, and what to do.
     pub(super) fn leave(&mut self, path: &str, what: impl Into<String>) {
         if self.report.unrepaired.len() < MAX_LISTED {
-            let damage = Unrepaired { path: path.to_owned(), what: what.into() };
-            #[allow(deprecated)]
-            self.report.left.push(damage.clone());
-            self.report.unrepaired.push(damage);
+            self.report.unrepaired.push(Unrepaired { path: path.to_owned(), what: what.into() });
         }
     }
 }

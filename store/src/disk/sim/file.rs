@@ -119,10 +119,6 @@ impl DiskFile for SimFile {
         Ok(len)
     }
 
-    fn read_at_now(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        self.try_read_at(into, at)
-    }
-
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         let mut sim = self.writable()?;
         let mut outcome = sim.count()?;

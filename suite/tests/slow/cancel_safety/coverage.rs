@@ -59,8 +59,6 @@ pub(crate) fn listed() -> Vec<Listed> {
     };
     let functions = texts.iter().flat_map(|text| functions(text));
     functions
-        // The deprecated name of an inner constructor. Its future is dropped as that of the handles that return it.
-        .filter(|function| function.name != "promise")
         // It is no public API, and has no effect of its own: dropping it drops the work that it was given.
         .filter(|function| function.name != "unless_silent")
         .filter(|function| gives(&function.signature) && !sets(&function.name))
