@@ -42,6 +42,7 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
     let tip = match last {
         Some(count) => format!("kcat's -o -{count} is --last {count} here"),
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
+        None if unknown == "--follow" => "recv follows by default".to_owned(),
         None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
         None if is_like_tail => "-f is --format here, and takes a value: recv follows by default".to_owned(),
         None if words.windows(3).any(|words| {

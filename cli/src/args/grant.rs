@@ -1,6 +1,6 @@
 //! The value of `--grant`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use netchan::{InvalidPattern, InvalidPermissions, Pattern, Permissions};
 
@@ -15,7 +15,7 @@ pub(crate) struct Grant {
 
 /// `RIGHTS=FILE` or `RIGHTS=PATTERN=FILE`.
 pub(super) fn grant(text: &str) -> Result<Grant, String> {
-    match grant_parts(text, |file| Path::new(file).exists()) {
+    match grant_parts(text) {
         Some((rights, channels, file)) if !file.is_empty() => {
             let may = rights.parse().map_err(|error: InvalidPermissions| error.to_string())?;
             let channels = channels.map(str::parse).transpose();
@@ -26,11 +26,11 @@ pub(super) fn grant(text: &str) -> Result<Grant, String> {
     }
 }
 
-/// The rights, the pattern and the file. A file's name may contain `=` if there `is` such a file, as in earlier versions.
-pub(crate) fn grant_parts(text: &str, is: impl Fn(&str) -> bool) -> Option<(&str, Option<&str>, &str)> {
+/// The rights, the pattern and the file. No pattern begins with a slash, so an absolute path after the rights may contain `=`.
+pub(crate) fn grant_parts(text: &str) -> Option<(&str, Option<&str>, &str)> {
     let (rights, rest) = text.split_once('=')?;
     match rest.rsplit_once('=') {
-        Some((pattern, file)) if !is(rest) => Some((rights, Some(pattern), file)),
+        Some((pattern, file)) if !rest.starts_with('/') => Some((rights, Some(pattern), file)),
         _ => Some((rights, None, rest)),
     }
 }
@@ -45,10 +45,10 @@ mod tests {
             ("read=a.token", Some(("read", None, "a.token"))),
             ("read,seal=logs/**=a.token", Some(("read,seal", Some("logs/**"), "a.token"))),
             ("read=day=1/*=a.token", Some(("read", Some("day=1/*"), "a.token"))),
-            ("read=there=1.token", Some(("read", None, "there=1.token"))),
+            ("read=/env=prod/a.token", Some(("read", None, "/env=prod/a.token"))),
             ("read", None),
         ] {
-            assert_eq!(grant_parts(text, |file| file == "there=1.token"), parts, "{text}");
+            assert_eq!(grant_parts(text), parts, "{text}");
         }
         let found = grant("read=logs/*=a.token").unwrap();
         assert_eq!((found.may, found.channels.unwrap().as_str()), (Permissions::READ, "logs/*"));

@@ -123,9 +123,6 @@ pub(crate) struct Recv {
     /// Stop at the current end of the channel; fail if it or its node is missing
     #[arg(long)]
     pub(crate) no_follow: bool,
-    /// Go on with new records, which is the default
-    #[arg(long, hide = true, conflicts_with = "no_follow")]
-    pub(crate) follow: bool,
     /// Receive only records that match, such as "json.level == 'error'"
     ///
     /// The channel's node applies it. If the option is repeated, a record must match each filter.

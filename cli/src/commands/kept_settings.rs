@@ -132,12 +132,9 @@ pub(crate) fn differing(
     })
 }
 
-/// Whether the setting has the value that its node chooses for a new channel. Nodes of older versions do not say so, and choose the
-/// defaults.
+/// Whether the setting has the value that its node chooses for a new channel. A node that does not say so gives no reason to warn.
 fn is_default(actual: &Description, setting: Setting) -> bool {
-    actual.is_default(setting).unwrap_or_else(|| {
-        actual.settings.get(setting) == Settings::from(&LogOptions::default()).get(setting)
-    })
+    actual.is_default(setting).unwrap_or(true)
 }
 
 /// The options that `netchan set` refuses for a channel with `--keys latest`.

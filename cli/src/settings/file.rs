@@ -293,7 +293,7 @@ fn several(home: &Path, key: &str, value: &toml::Value, between: char) -> Result
         bail!("{key}: a string in the list must not contain {between:?}");
     }
     let path = |file: &str| beside(home, Path::new(file));
-    let said = texts.iter().map(|text| match grant_parts(text, |file| path(file).exists()) {
+    let said = texts.iter().map(|text| match grant_parts(text) {
         Some((rights, None, file)) => format!("{rights}={}", path(file).display()),
         Some((rights, Some(pattern), file)) => format!("{rights}={pattern}={}", path(file).display()),
         None => (*text).to_owned(),

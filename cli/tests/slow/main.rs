@@ -45,7 +45,7 @@ mod marked_invalid;
 mod members;
 mod metrics;
 mod multiline;
-mod older_nodes;
+mod nodes_without_groups;
 mod output_directory;
 mod partitions;
 mod patterns;

@@ -54,8 +54,7 @@ impl ChosenLog {
     /// It is not the expected node. Connect again.
     pub(crate) fn check_peer(&self, peer: NodeId, about: impl Subject) -> Result<(), Error> {
         match lock(&self.0).expected {
-            // Earlier releases do not tell their id if they require a token. The connector has just asked for it.
-            Expected::Node(node) if node != peer && peer != NodeId::NONE => Err(address_taken().of(about)),
+            Expected::Node(node) if node != peer => Err(address_taken().of(about)),
             _ => Ok(()),
         }
     }

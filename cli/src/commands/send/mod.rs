@@ -72,8 +72,7 @@ const DRAIN_TIME: Duration = Duration::from_millis(250);
 /// How long a stopped command waits for this machine's node, which may have got the same signal. Without the last place, the next run begins earlier.
 const LAST_PLACE: Duration = Duration::from_millis(500);
 
-/// How long `--acks` waits for records that are under way when sending fails. An older node that is full reports them only on the
-/// next connection.
+/// How long `--acks` waits for records that are under way when sending fails.
 const LAST_ACKS: Duration = Duration::from_secs(1);
 
 /// The program is to run again with the same arguments: only a start asks the channel how far each file is.

@@ -309,18 +309,7 @@ impl Channel {
             self.node.delete(&self.target).await?;
             return Err(Error::new(ErrorKind::NoChannel, "the channel has expired").about(&self.name));
         }
-        match self.node.change(&self.target, wanted).await {
-            // An earlier release may hold the data directory. The next import takes the note.
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::Denied | ErrorKind::Unsupported | ErrorKind::Protocol
-                ) =>
-            {
-                tracing::warn!(channel = %self.name, %error, "the channel's expiry does not apply yet");
-            }
-            changed => drop(changed?),
-        }
+        self.node.change(&self.target, wanted).await?;
         Ok(())
     }
 

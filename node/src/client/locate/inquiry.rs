@@ -3,14 +3,14 @@
 //! ```text
 //!   Log --partitions--> FirstPartition      A state whose request would add nothing is left out.
 //!    |                       |
-//!    +-----------------------+--> Identity --> Cursor --> the holding
+//!    +-----------------------+--> Cursor --> the holding
 //! ```
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::task::{Poll, ready};
 
-use netchan_proto::wire::{Cursors, ListMembers, MemberInfo, MemberState, Reply, Request};
+use netchan_proto::wire::{Cursors, MemberInfo, Reply, Request};
 use netchan_proto::{ChannelName, CursorName, NodeId};
 
 use super::choice::{Answer, Holding};
@@ -72,7 +72,6 @@ pub(super) struct Inquiry {
 enum State {
     Log,
     FirstPartition,
-    Identity,
     Cursor,
 }
 
@@ -97,10 +96,6 @@ impl Inquiry {
         for reply in replies.unwrap_or_default() {
             match reply {
                 Reply::Stat(info) => (self.holding.log, self.log_name) = (Some(info.id), Some(info.name)),
-                Reply::Members(page) => {
-                    let replying = page.members.iter().find(|member| member.state == MemberState::Replies);
-                    self.holding.node = replying.map_or(self.holding.node, |member| member.node);
-                }
                 Reply::Cursors(page) => {
                     let found =
                         page.cursors.iter().find(|info| Some(&info.key.cursor) == self.cursor.as_ref());
@@ -118,13 +113,6 @@ impl Inquiry {
             && let Ok(first) = self.name.with_partition(0)
         {
             return Some((State::FirstPartition, Request::Stat(first)));
-        }
-        // Earlier releases do not tell their id in the handshake if they require a token.
-        if self.state < State::Identity && self.holding.node == NodeId::NONE {
-            return Some((
-                State::Identity,
-                Request::Members(ListMembers { after: NodeId::NONE, channel: None }),
-            ));
         }
         // Among several holders, a client returns to the one that has its cursor.
         let channel =

@@ -133,7 +133,6 @@ impl Reconnect {
     #[doc(hidden)]
     pub fn is_ready(&self) -> bool {
         matches!(&self.state, State::Up { connection } if connection.is_ready())
-            && self.peer.as_ref().is_none_or(|peer| peer.asked.is_none())
     }
 
     /// The connection, if streams can be opened on it.
@@ -251,7 +250,7 @@ impl Reconnect {
     #[doc(hidden)]
     pub fn last_step(&self) -> Option<Instant> {
         match &self.state {
-            // The question for the peer's id or role takes one more round trip.
+            // The question for the peer's role takes one more round trip.
             State::Up { connection } if self.peer.as_ref().is_some_and(PeerCheck::is_asking) => {
                 Some(connection.last_progress())
             }
@@ -273,7 +272,9 @@ impl Reconnect {
         config.roles = config.roles.and(Roles::of_this_build());
         let connection = Box::new(Connection::new(config, now));
         self.state = State::Up { connection };
-        self.peer.iter_mut().for_each(|peer| (peer.asked, peer.refused) = (None, None));
+        if let Some(peer) = &mut self.peer {
+            peer.refused = None;
+        }
         self.unserved_since = None;
         self.useful_since = None;
     }

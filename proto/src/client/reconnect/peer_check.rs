@@ -2,15 +2,15 @@
 //! whether it is the follower of a bucket, which has no logs to miss.
 
 use crate::bucket::BucketRole;
-use crate::conn::{Connection, Event, Peer};
-use crate::wire::{ListMembers, MemberState, Reply, Request, StreamId};
+use crate::conn::{Connection, Event};
+use crate::wire::{Reply, Request, StreamId};
 use crate::{ErrorCode, NodeId};
 
 /// The fate of a frame.
 #[derive(Debug)]
 pub(super) enum Checked {
     Passed(Event),
-    /// The connection is not ready before the peer has answered.
+    /// The peer has yet to tell its role.
     Held,
     Stranger,
     /// The peer serves no channels now, and gives this reason.
@@ -20,8 +20,6 @@ pub(super) enum Checked {
 #[derive(Debug)]
 pub(super) struct PeerCheck {
     expected: NodeId,
-    /// The request for the id of a peer whose handshake has none: earlier releases leave it out if they require a token.
-    pub(super) asked: Option<(StreamId, Peer)>,
     /// The request for the role of a peer that has refused the first stream, and the reason of that.
     pub(super) refused: Option<(StreamId, String)>,
     /// As of the last connection on which it has answered.
@@ -30,11 +28,11 @@ pub(super) struct PeerCheck {
 
 impl PeerCheck {
     pub(super) fn new(expected: NodeId) -> PeerCheck {
-        PeerCheck { expected, asked: None, refused: None, is_follower: false }
+        PeerCheck { expected, refused: None, is_follower: false }
     }
 
     pub(super) fn is_asking(&self) -> bool {
-        self.asked.is_some() || self.refused.is_some()
+        self.refused.is_some()
     }
 
     /// `is_first`: nothing has come since the connection is ready.
@@ -58,35 +56,18 @@ impl PeerCheck {
             return Checked::Held;
         }
         self.is_follower &= !is_first;
-        match (frame, self.asked) {
-            (Event::Ready(peer), _) if peer.node == NodeId::NONE => {
-                let after = NodeId(u128::from_be_bytes(self.expected.0).saturating_sub(1).to_be_bytes());
-                let asked = connection.request(Request::Members(ListMembers { after, channel: None }));
-                self.asked = asked.ok().map(|id| (id, peer));
-                if self.asked.is_some() { Checked::Held } else { Checked::Stranger }
-            }
-            (Event::Ready(peer), _) if peer.node != self.expected => Checked::Stranger,
-            (Event::Reply(id, Reply::Members(page)), Some((asked, peer))) if id == asked => {
-                self.asked = None;
-                match page.members.iter().find(|member| member.state == MemberState::Replies) {
-                    Some(itself) if itself.node == self.expected => {
-                        Checked::Passed(Event::Ready(Peer { node: itself.node, ..peer }))
-                    }
-                    _ => Checked::Stranger,
-                }
-            }
-            (Event::StreamError(id, _), Some((asked, _))) if id == asked => Checked::Stranger,
-            (frame, _) => Checked::Passed(frame),
+        match frame {
+            Event::Ready(peer) if peer.node != self.expected => Checked::Stranger,
+            frame => Checked::Passed(frame),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::conn::ConnectionConfig;
+    use crate::conn::{ConnectionConfig, Peer};
     use crate::limits::PEER_TIMEOUT;
-    use crate::wire::{MemberInfo, MembersReply};
-    use crate::{Instant, Roles, Side, Timestamp, Token};
+    use crate::{Instant, Roles, Side, Token};
     use bytes::{Buf, BufMut};
 
     use super::*;
@@ -101,13 +82,13 @@ mod tests {
         to.received(count, NOW);
     }
 
-    /// The first frame of a client that expects a node, at one whose handshake has no id.
+    /// The first frame of a client that expects a node, at one that requires a token.
     fn first_frame(expected: NodeId) -> Option<Event> {
         let token = Token::new("secret").ok();
         let config = ConnectionConfig {
             side: Side::Listener,
             node: NODE,
-            roles: Roles::RECEIVES,
+            roles: Roles::RECEIVES.and(Roles::ANNOUNCES),
             nonce: [1; 16],
             token,
             grants: Default::default(),
@@ -116,27 +97,19 @@ mod tests {
         };
         let mut client = Reconnect::new(1);
         client.only_to(expected);
-        let dialler =
-            ConnectionConfig { side: Side::Dialler, node: NodeId::NONE, nonce: [2; 16], ..config.clone() };
+        let dialler = ConnectionConfig {
+            side: Side::Dialler,
+            node: NodeId::NONE,
+            roles: Roles::RECEIVES,
+            nonce: [2; 16],
+            ..config.clone()
+        };
         client.on_connected(dialler, NOW);
         let mut server = Connection::new(config, NOW);
         let first = (0..8).find_map(|_| {
             assert!(!client.is_ready());
             pass(client.connection()?, &mut server);
-            while let Some(frame) = server.poll_event(NOW).unwrap() {
-                if let Event::Request(id, Request::Members(asked)) = frame {
-                    let itself = MemberInfo {
-                        node: NODE,
-                        state: MemberState::Replies,
-                        is_carried: false,
-                        since: Timestamp(0),
-                        name: String::new(),
-                        addresses: Vec::new(),
-                    };
-                    let members = (asked.after < NODE).then_some(itself).into_iter().collect();
-                    server.reply(id, Reply::Members(MembersReply { more: false, members }));
-                }
-            }
+            while server.poll_event(NOW).unwrap().is_some() {}
             pass(&mut server, client.connection()?);
             client.poll_event(NOW)
         });
@@ -145,7 +118,7 @@ mod tests {
 
     // NC-ALL-002
     #[test]
-    fn a_peer_whose_handshake_has_no_id_is_asked_for_it() {
+    fn a_peer_that_requires_a_token_is_known_by_the_id_in_serves() {
         assert!(matches!(first_frame(NODE), Some(Event::Ready(Peer { node: NODE, .. }))));
         assert_eq!([6, 8].map(|other| first_frame(NodeId([other; 16]))), [None, None]);
     }

@@ -146,9 +146,9 @@ fn a_cluster_that_cannot_be_asked_ends_only_a_client_that_does_not_wait() {
 }
 
 #[test]
-fn a_pattern_learns_the_log_of_the_first_partition_also_from_a_node_that_hides_its_id() {
+fn a_pattern_learns_the_log_of_the_first_partition() {
     let mut world = World::member(1).holding(&[1]);
-    (world.nodes[1].has_partitions, world.nodes[1].hides_id) = (true, true);
+    world.nodes[1].has_partitions = true;
     let mut pattern = locator(|wanted| wanted.is_pattern = true);
     assert_eq!(world.connect(&mut pattern), Ok(1));
     assert_eq!(pattern.chosen.get(), Some(ServedLog { node: id(1), log: log(101) }));

@@ -69,7 +69,6 @@ pub(super) struct Node {
     pub(super) cursor: Option<i64>,
     pub(super) bucket: Option<&'static str>,
     pub(super) has_partitions: bool,
-    pub(super) hides_id: bool,
     /// It is listed first, and accepts no connections.
     pub(super) dead_address: Option<SocketAddr>,
     /// If not, it lists only holders.
@@ -108,7 +107,6 @@ impl World {
             cursor: None,
             bucket: None,
             has_partitions: false,
-            hides_id: false,
             dead_address: None,
             lists_all: true,
         };
@@ -247,7 +245,7 @@ impl World {
         };
         let node = self.nodes[number].clone();
         let reached = match node.mood {
-            Mood::Serves | Mood::Follower => Ok(if node.hides_id { NodeId::NONE } else { node.id }),
+            Mood::Serves | Mood::Follower => Ok(node.id),
             Mood::RefusesToken => Err(Error::new(ErrorKind::Auth, "wrong token")),
             _ => Err(Error::new(ErrorKind::Unreachable, "no connection")),
         };
@@ -316,9 +314,6 @@ impl World {
             Request::Cursors(_) => {
                 let cursors = node.cursor.map(cursor_info).into_iter().collect();
                 Ok(Reply::Cursors(CursorsReply { more: false, cursors }))
-            }
-            Request::Members(_) => {
-                Ok(Reply::Members(MembersReply { more: false, members: self.list(number, None)? }))
             }
             Request::Status => Ok(Reply::Status(NodeStatus { node: node.id, ..NodeStatus::default() })),
             Request::Bucket => {

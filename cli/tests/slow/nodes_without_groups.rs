@@ -1,4 +1,4 @@
-//! Commands against a node that knows neither groups nor members.
+//! Commands against a node that knows neither groups nor members, which the spec allows.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use netchan_proto::wire::{FRAME_HEADER_LEN, FrameHeader, FrameType, PREFACE};
 
 use crate::program::TestDir;
 
-/// Passes frames on, and gives the newer requests a type that no node knows.
+/// Passes frames on, and gives those requests a type that no node knows.
 fn pass_on(mut from: &TcpStream, mut to: &TcpStream) -> io::Result<()> {
     io::copy(&mut from.take(PREFACE.len() as u64), &mut to)?;
     loop {
@@ -23,8 +23,8 @@ fn pass_on(mut from: &TcpStream, mut to: &TcpStream) -> io::Result<()> {
     }
 }
 
-/// The address at which the `node` behaves like an older one.
-fn as_older(node: String) -> String {
+/// The address at which the `node` behaves like one without them.
+fn without_groups(node: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
@@ -45,12 +45,12 @@ fn as_older(node: String) -> String {
 fn commands_that_ask_for_groups_work_without_them() {
     let dir = TestDir::new();
     let (_node, address) = dir.serve("");
-    let older = as_older(address);
+    let plain = without_groups(address);
     dir.run_with_stdin("send orders", b"a\n").success();
     dir.run("cursor set orders billing --from latest").success();
-    for command in [format!("info {older}/orders"), format!("top {older} --once --interval 100ms")] {
+    for command in [format!("info {plain}/orders"), format!("top {plain} --once --interval 100ms")] {
         assert!(dir.run(&command).success().lines().iter().any(|line| line.contains("orders")), "{command}");
     }
-    dir.run(&format!("cursor rm {older}/orders billing")).success();
+    dir.run(&format!("cursor rm {plain}/orders billing")).success();
     assert!(!dir.run("cursor ls").success().lines().iter().any(|line| line.contains("billing")));
 }
