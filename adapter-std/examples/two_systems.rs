@@ -98,7 +98,7 @@ fn main() -> Result {
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["send", dir, address, run] => send(dir, address, run),
         ["seal", dir, address] => seal(dir, address),
-        ["receive", address, known] => receive(with_tls().known_nodes(known), &format!("{address}/numbers")),
+        ["receive", address] => receive(with_tls(), &format!("{address}/numbers")),
         ["read", dir] => receive(Node::builder().data_dir(dir), "numbers"),
         ["visit", dir, earlier] => visit(dir, earlier.parse()?),
         _ => Err("expected send, seal, receive, read or visit, as in suite/windows-sender".into()),

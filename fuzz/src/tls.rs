@@ -33,22 +33,22 @@ fn first_bytes(bytes: &[u8], step: usize) {
 }
 
 fn any_answer(answer: &[u8], step: usize) {
-    assert!(!falls_back(answer, step) || answer.starts_with(&PREFACE));
+    assert!(!lacks_tls(answer, step) || answer.starts_with(&PREFACE));
 }
 
-/// Only ERROR(PREFACE) makes a dialler give up TLS.
+/// Only ERROR(PREFACE) is reported as a node without TLS.
 fn plain_answer(frame: &[u8], step: usize) {
     let mut input = Operations::new(frame);
     let (kind, payload) = (FrameType(input.byte()), input.bytes(MAX_HANDSHAKE_FRAME));
     let header = FrameHeader { len: payload.len() as u32, kind, stream: StreamId::CONNECTION };
     let message = Message::decode(&header, Bytes::copy_from_slice(payload));
     assert_eq!(
-        falls_back(&[&PREFACE[..], &header.encode(), payload].concat(), step),
+        lacks_tls(&[&PREFACE[..], &header.encode(), payload].concat(), step),
         matches!(message, Ok(Message::Error(error)) if error.code == ErrorCode::PREFACE)
     );
 }
 
-fn falls_back(answer: &[u8], step: usize) -> bool {
+fn lacks_tls(answer: &[u8], step: usize) -> bool {
     let dial = |step| finish(NODE.dial::<Pipes>(Pipe::holding(answer, step), Bytes::new())).ok();
     let uses_tls = dial(step);
     assert_eq!(uses_tls, dial(usize::MAX));

@@ -195,8 +195,6 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Bytes that a connection encrypts at a time: eight full TLS records. What the peer does not accept of them is held.
 pub const TLS_WRITE: usize = 128 << 10;
-/// Nodes that were met by TLS and are remembered.
-pub const MAX_KNOWN_NODES: usize = 4096;
 /// Connections that a node serves at the same time.
 pub const MAX_CONNECTIONS: usize = 4096;
 /// Connections of a node whose handshake is not complete.

@@ -115,9 +115,8 @@ name_scenarios! { $
         events_report_connections_losses_and_resumes,
         traffic_shows_no_payload_name_or_token,
         somebody_in_the_middle_who_passes_everything_on_is_refused,
-        somebody_who_keeps_a_client_from_tls_is_noticed,
         a_replayed_connection_is_refused,
-        nodes_from_before_tls_are_served_and_called,
+        a_node_without_tls_is_called_only_with_tls_turned_off,
         certificates_of_an_authority_take_the_place_of_a_token,
         #[cfg_attr(windows, ignore = "shares a data directory")]
         tls_connections_are_passed_on_to_the_holder,

@@ -6,7 +6,7 @@ use std::fmt;
 
 use netchan::{Error, ErrorCause, ErrorKind, host_without_port, missing_port};
 
-use crate::terminal::events::with_node;
+use crate::terminal::events::{with_node, with_tls_option};
 
 /// What to do about a sealed channel.
 pub(crate) const SEALED: &str =
@@ -54,6 +54,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         }
         _ => one_line(error),
     };
+    let text = with_tls_option(&text);
     let Some(error) = error.downcast_ref::<Error>() else { return text };
     match (error.kind(), target) {
         (ErrorKind::NoChannel, Some(target)) if host_without_port(target).is_some() => {

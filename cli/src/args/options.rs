@@ -85,7 +85,7 @@ pub(crate) struct Listen {
     /// Let other machines connect without a token, and use HTTP without TLS
     #[arg(long, env = "NETCHAN_INSECURE")]
     pub(crate) insecure: bool,
-    /// Refuse peers of other machines that do not use TLS (earlier builds)
+    /// Refuse peers of other machines that do not use TLS
     #[arg(long, env = "NETCHAN_REQUIRE_TLS")]
     pub(crate) require_tls: bool,
     /// Serve Prometheus metrics at http://ADDR/metrics, and /healthz and /ready

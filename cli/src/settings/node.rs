@@ -77,9 +77,6 @@ impl Home {
         if let Some(time) = self.peer_timeout {
             builder = builder.peer_timeout(time);
         }
-        if let Ok(dir) = self.data_dir() {
-            builder = builder.known_nodes(dir.join("tls-nodes"));
-        }
         Ok(builder.tokens(tokens::of(role, self, grants)?))
     }
 

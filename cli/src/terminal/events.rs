@@ -124,7 +124,12 @@ pub(crate) fn reason(why: &Error, target: &str) -> String {
         _ => why.clone().without(target),
     };
     // The operating system's words do not say what has timed out.
-    why.to_string().replace(": timed out", ": the node does not answer (timed out)")
+    with_tls_option(&why.to_string().replace(": timed out", ": the node does not answer (timed out)"))
+}
+
+/// Names the option for the library's remedy for a node without TLS. Other errors quote that one, so only its text tells it.
+pub(crate) fn with_tls_option(text: &str) -> String {
+    text.replace("turn TLS off", "give --tls never")
 }
 
 /// Prints a gap or a roll-back, and returns its exit code.

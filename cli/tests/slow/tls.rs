@@ -126,7 +126,7 @@ fn on_two_machines(dir: &TestDir, script: &str) -> Option<Output> {
 
 /// NC-TLS-005, NC-TLS-007: with nothing set up but the token.
 #[test]
-fn traffic_between_machines_is_encrypted_unless_an_old_peer_is_allowed_not_to() {
+fn traffic_between_machines_is_encrypted_unless_a_peer_turns_tls_off() {
     if is_missing("tcpdump") {
         return;
     }
@@ -154,8 +154,46 @@ fn traffic_between_machines_is_encrypted_unless_an_old_peer_is_allowed_not_to() 
     assert!(!shows("hidden-payload") && !shows("hidden-name") && !shows("secret-token"));
     let log = std::fs::read_to_string(dir.path("open.log")).unwrap();
     assert_eq!(log.matches("without encryption").count(), 1, "{log}");
-    let known = std::fs::read_to_string(dir.path("data/tls-nodes")).unwrap();
-    assert_eq!(known, "10.9.0.1:4747\n10.9.0.1:4748\n");
+}
+
+/// Answers each connection with the file `answer`, and prints its first byte.
+const WITHOUT_TLS: &str = "
+import socket
+listener = socket.create_server(('10.9.0.1', 4747))
+print('listening', flush=True)
+peers = []
+while True:
+    peers.append(listener.accept()[0])
+    print(hex(peers[-1].recv(4096)[0]), flush=True)
+    peers[-1].sendall(open('answer', 'rb').read())
+";
+
+/// NC-TLS-005, NC-TLS-008
+#[test]
+fn a_command_does_not_give_up_tls_for_a_node_without_it_and_names_the_remedy() {
+    if is_missing("tcpdump") || is_missing("python3") {
+        return;
+    }
+    let dir = TestDir::new();
+    std::fs::write(dir.path("node.py"), WITHOUT_TLS).unwrap();
+    // On its standard input, a node does not look for TLS.
+    let script = r"
+        printf '\026\003\001' | $NC serve --stdio >answer || true
+        python3 node.py >first_bytes & nodes=$!
+        wait_for listening first_bytes
+        far $NC ls 10.9.0.1:4747 2>ls.log || echo $?
+        echo secret | far $NC send 10.9.0.1:4747/x --wait 0s 2>send.log || echo $?
+        nsenter --net=/proc/$other/ns/net $NC recv 10.9.0.1:4747/x 2>recv.log &
+        wait_for retrying recv.log
+        kill $!
+        sort -u first_bytes
+    ";
+    let Some(done) = on_two_machines(&dir, script) else { return };
+    assert_eq!(done.success().lines(), ["1", "1", "0x16", "listening"]);
+    for log in ["ls.log", "send.log", "recv.log"] {
+        let text = std::fs::read_to_string(dir.path(log)).unwrap();
+        assert!(text.contains("does not speak TLS") && text.contains("--tls never"), "{log}: {text}");
+    }
 }
 
 #[test]

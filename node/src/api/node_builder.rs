@@ -247,8 +247,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// Refuses peers of other machines that do not use TLS. By default they are served, with a warning, so that earlier versions
-    /// can connect.
+    /// Refuses peers of other machines that do not use TLS. By default they are served, with a warning, so that clients
+    /// without TLS can connect.
     pub fn require_tls(mut self, require: bool) -> NodeBuilder<Rt> {
         self.settings.tls.is_required = require;
         self
@@ -270,13 +270,6 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// no token; without one it also requires the certificate of programs on its own machine that connect over TCP.
     pub fn tls_authorities(mut self, file: impl Into<PathBuf>) -> NodeBuilder<Rt> {
         self.settings.tls.authorities = Some(file.into());
-        self
-    }
-
-    /// The file with the nodes that were met by TLS, which are not connected to without it later. Default: `tls-nodes` in the data
-    /// directory; a node without one remembers them as long as it runs.
-    pub fn known_nodes(mut self, file: impl Into<PathBuf>) -> NodeBuilder<Rt> {
-        self.settings.tls.known_nodes = Some(file.into());
         self
     }
 

@@ -15,7 +15,7 @@ use netchan_proto::Side;
 use crate::driver::connect::first_connected;
 use crate::driver::lan::with_scopes;
 use crate::driver::silence::Sign;
-use crate::driver::tls::{Dialled, Security};
+use crate::driver::tls::Security;
 use crate::driver::{Accepted, BoxFuture, Connected, Keepalive, NodeRuntime, Runtime, TaskHandle};
 use crate::machine::DisconnectReason;
 use crate::reply::{ReplyFuture, ReplySender, oneshot};
@@ -130,17 +130,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
         let remote =
             &remote.unwrap_or_else(|| Remote { host: address.ip().to_string(), port: address.port() });
-        let security = match self.in_time(self.tls().dial::<Rt>(&mut stream, remote)).await? {
-            Dialled::Tls(session) => {
-                self.remember_tls(remote).await;
-                Security::Tls(session)
-            }
-            Dialled::NoTls => {
-                self.allow_plain(remote).await?;
-                stream = self.in_time(Rt::connect(address, keepalive)).await?;
-                Security::Fallback
-            }
-        };
+        let security = Security::Tls(self.in_time(self.tls().dial::<Rt>(&mut stream, remote)).await?);
         Ok(Connected { security, address: address.into(), ..Connected::new(stream, Side::Dialler) })
     }
 
@@ -155,21 +145,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Accepted { stream, address } = Rt::accept(&listener, Keepalive::default()).await?;
         let security = Security::Undecided(accepting, self.caller(address));
         Ok(Connected { security, ..Connected::new(stream, Side::Listener) })
-    }
-
-    async fn remember_tls(self: &Arc<Self>, remote: &Remote) {
-        if !self.tls().has_met(remote) {
-            let (runtime, remote) = (Arc::clone(self), remote.clone());
-            let _ = Rt::spawn_blocking(move || runtime.tls().remember(&remote)).await;
-        }
-    }
-
-    /// Whether a node may be connected to without TLS, which it seems not to understand.
-    async fn allow_plain(self: &Arc<Self>, remote: &Remote) -> Result<(), DisconnectReason> {
-        let (runtime, remote) = (Arc::clone(self), remote.clone());
-        let allowed = Rt::spawn_blocking(move || runtime.tls().allow_plain(&remote)).await;
-        allowed.map_err(io::Error::other)??;
-        Ok(())
     }
 }
 

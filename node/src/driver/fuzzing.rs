@@ -9,7 +9,7 @@ use netchan_proto::wire::FrameHeader;
 
 use super::Runtime;
 use super::relay::{Direction, Piece, poll_write_all};
-use super::tls::{Caller, Dialled, News, Security, Tls, TlsSettings, TlsStream};
+use super::tls::{Caller, NO_TLS, News, Security, Tls, TlsSettings, TlsStream};
 use crate::error::Error;
 use crate::machine::DisconnectReason;
 use crate::target::{DEFAULT_PORT, Remote};
@@ -48,7 +48,7 @@ impl Endpoint {
         loop {
             into.reserve(1 << 10);
             if poll_fn(|cx| stream.poll_read(into, cx)).await? == 0 {
-                return Ok(stream.take_news() == Some(News::Transport(Transport::Fallback)));
+                return Ok(stream.take_news() == Some(News::Transport(Transport::Declined)));
             }
         }
     }
@@ -60,7 +60,10 @@ impl Endpoint {
         bytes: Bytes,
     ) -> Result<bool, DisconnectReason> {
         let remote = Remote { host: "localhost".into(), port: DEFAULT_PORT };
-        let Dialled::Tls(session) = self.0.dial::<Rt>(&mut stream, &remote).await? else { return Ok(false) };
+        let session = match self.0.dial::<Rt>(&mut stream, &remote).await {
+            Err(DisconnectReason::Io(text)) if text == NO_TLS => return Ok(false),
+            session => session?,
+        };
         let mut stream = TlsStream::<Rt>::new(stream, Security::Tls(session));
         let mut outbound = Outbound::default();
         outbound.queue(bytes);

@@ -47,11 +47,7 @@ impl Connection {
 
     /// The bits in HELLO that describe the transport.
     fn transport_roles(&self) -> Roles {
-        match self.transport {
-            Transport::Fallback => Roles::FELL_BACK,
-            _ if self.lacks_exporter() => Roles::BINDS_CERTIFICATE,
-            _ => Roles::NONE,
-        }
+        if self.lacks_exporter() { Roles::BINDS_CERTIFICATE } else { Roles::NONE }
     }
 
     fn lacks_exporter(&self) -> bool {
@@ -183,7 +179,7 @@ impl Connection {
     }
 
     fn on_hello(&mut self, hello: &Hello, hello_hash: Hash) -> Result<Option<Event>, ConnectionError> {
-        if self.transport == Transport::Fallback && hello.roles.has(Roles::FELL_BACK) {
+        if self.transport == Transport::Declined && hello.roles.has(Roles::FELL_BACK) {
             let text = "this node speaks TLS, but something between it and the peer answered that it does not; connect again";
             return Err(self.fail(ErrorCode::PREFACE, text));
         }

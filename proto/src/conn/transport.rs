@@ -12,9 +12,9 @@ pub enum Transport {
     /// them on to another TLS connection.
     #[debug("Tls")]
     Tls(Hash),
-    /// By nothing, although this side speaks TLS: the peer began without it, or seemed not to understand it. If both sides say
-    /// so, somebody between them pretended it, and the listener refuses the connection.
-    Fallback,
+    /// By nothing, although this listener speaks TLS: the dialler began without it. If the dialler says that it was kept from TLS,
+    /// somebody between them has answered in the listener's place, and the listener refuses the connection.
+    Declined,
 }
 
 impl Transport {
@@ -23,7 +23,7 @@ impl Transport {
     pub fn binding(&self) -> Option<&Hash> {
         match self {
             Transport::Tls(binding) => Some(binding),
-            Transport::Plain | Transport::Fallback => None,
+            Transport::Plain | Transport::Declined => None,
         }
     }
 }

@@ -43,7 +43,7 @@ impl Roles {
     pub const NO_LZ4: Roles = Roles(16);
     /// Cannot read batches that are compressed with Zstandard.
     pub const NO_ZSTD: Roles = Roles(32);
-    /// Speaks TLS, but connects without it, since the peer seemed not to understand it.
+    /// Speaks TLS, but connects without it, since the peer seemed not to understand it. Diallers up to 0.1.2 do that.
     pub const FELL_BACK: Roles = Roles(64);
     /// Sends SERVES after the handshake.
     pub const ANNOUNCES: Roles = Roles(128);

@@ -3,7 +3,7 @@
 use netchan_proto::conn::auth::{payload_hash, proof};
 use netchan_proto::conn::{Connection, ConnectionConfig, ConnectionError, Side, Transport};
 use netchan_proto::wire::{Auth, FRAME_HEADER_LEN, Message, PREFACE, Relayed};
-use netchan_proto::{ErrorCode, Instant, Permissions, Token};
+use netchan_proto::{ErrorCode, Instant, Permissions, Roles, Token};
 
 use crate::pair::{Pair, config, drain, feed, frame};
 
@@ -131,14 +131,14 @@ fn proofs_cover_the_choice_of_the_binding() {
 /// NC-TLS-010
 #[test]
 fn a_dialler_that_was_kept_from_tls_is_refused_by_a_listener_that_speaks_it() {
-    for (dialler, listener, expected) in [
-        (Transport::Fallback, Transport::Fallback, Some(ErrorCode::PREFACE)),
-        (Transport::Fallback, Transport::Plain, None),
-        (Transport::Plain, Transport::Fallback, None),
+    for (roles, listener, expected) in [
+        (Roles::FELL_BACK, Transport::Declined, Some(ErrorCode::PREFACE)),
+        (Roles::FELL_BACK, Transport::Plain, None),
+        (Roles::NONE, Transport::Declined, None),
     ] {
-        let mut pair =
-            Pair::new(config(Side::Dialler, Some("s3cret")), config(Side::Listener, Some("s3cret")));
-        pair.dialler.set_transport(dialler);
+        let mut dialler = config(Side::Dialler, Some("s3cret"));
+        dialler.roles = dialler.roles.and(roles);
+        let mut pair = Pair::new(dialler, config(Side::Listener, Some("s3cret")));
         pair.listener.set_transport(listener);
         let seen = pair.run();
         assert_eq!([&seen.dialler_error, &seen.listener_error].map(code), [expected; 2]);

@@ -27,7 +27,7 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     NotDrawn {
         what: "TLS",
         why: "Its random numbers do not come from the seed. The suite tests it on real sockets.",
-        options: &[("NodeBuilder", &["require_tls", "tls_certificate", "tls_authorities", "known_nodes"])],
+        options: &[("NodeBuilder", &["require_tls", "tls_certificate", "tls_authorities"])],
     },
     NotDrawn {
         what: "rights",

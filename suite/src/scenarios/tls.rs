@@ -228,8 +228,8 @@ pub fn a_replayed_connection_is_refused<S: TestRuntime, R: TestRuntime>() {
     assert_eq!(S::wait(|| server.info("orders")).unwrap().next, Offset(1), "nothing was sent twice");
 }
 
-/// A node from before TLS: it serves each connection as it comes.
-fn old_node<S: TestRuntime>(server: &Node<S>, listener: TcpListener) {
+/// A node without TLS: it serves each connection as it comes.
+fn plain_node<S: TestRuntime>(server: &Node<S>, listener: TcpListener) {
     let server = server.clone();
     thread::spawn(move || {
         for stream in listener.incoming() {
@@ -251,69 +251,24 @@ fn old_node<S: TestRuntime>(server: &Node<S>, listener: TcpListener) {
     });
 }
 
-/// NC-TLS-005, NC-TLS-008: in both directions. But a node that was met by TLS is not met without it later, unless the user says so.
-pub fn nodes_from_before_tls_are_served_and_called<S: TestRuntime, R: TestRuntime>() {
+/// NC-TLS-005, NC-TLS-008
+pub fn a_node_without_tls_is_called_only_with_tls_turned_off<S: TestRuntime, R: TestRuntime>() {
     let dir = tempfile::tempdir().unwrap();
     let (server, address) = server::<S>(dir.path());
-    open_sender(server.sender("old"));
-    let info = |client: &Node<R>, address: SocketAddr| -> Result<Offset, Error> {
-        R::wait(|| client.info(format!("{address}/old"))).map(|info| info.next)
+    open_sender(server.sender("orders"));
+    let info = |mode: TlsMode, address: SocketAddr| -> Result<Offset, Error> {
+        let client = start::<R>(using(mode));
+        R::wait(|| client.info(format!("{address}/orders"))).map(|info| info.next)
     };
-    let old_client = start::<R>(using(TlsMode::Never));
-    assert_eq!(info(&old_client, address).unwrap(), Offset(0));
+    assert_eq!(info(TlsMode::Never, address).unwrap(), Offset(0));
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let old = listener.local_addr().unwrap();
-    old_node(&server, listener);
-    let known = dir.path().join("known");
-    let client = || start::<R>(using(TlsMode::Prefer).known_nodes(&known));
-    assert_eq!(info(&client(), old).unwrap(), Offset(0));
-    assert_eq!(info(&start::<R>(using(TlsMode::Always)), old).unwrap_err().kind(), ErrorKind::Unreachable);
-
-    // Now the same address as after a downgrade, or with somebody in between.
-    let writes = client();
-    assert_eq!(info(&writes, address).unwrap(), Offset(0));
-    assert_eq!(std::fs::read_to_string(&known).unwrap(), format!("{address}\n"));
-    std::fs::write(&known, format!("{address}\n{old}\n")).unwrap();
-    let refused = info(&client(), old).unwrap_err();
+    let plain = listener.local_addr().unwrap();
+    plain_node(&server, listener);
+    let refused = info(TlsMode::Always, plain).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Unreachable);
-    let text = refused.to_string();
-    assert!(text.contains(&format!("remove the line {old} from {}", known.display())), "{text}");
-    std::fs::write(&known, "").unwrap();
-    assert_eq!(info(&client(), old).unwrap(), Offset(0));
-}
-
-/// Somebody answers the client that the node does not understand TLS, and then passes everything on.
-pub fn somebody_who_keeps_a_client_from_tls_is_noticed<S: TestRuntime, R: TestRuntime>() {
-    let dir = tempfile::tempdir().unwrap();
-    let (server, address) = server::<S>(dir.path());
-    open_sender(server.sender("secrets"));
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let between = listener.local_addr().unwrap();
-    thread::spawn(move || {
-        let decoy = tempfile::tempdir().unwrap();
-        let decoy = start::<netchan_std::Std>(Node::builder().data_dir(decoy.path()));
-        for stream in listener.incoming() {
-            let (mut stream, mut first) = (stream.unwrap(), [0]);
-            if !matches!(stream.peek(&mut first), Ok(1)) {
-                continue;
-            }
-            if first == [0x16] {
-                let _ = decoy.serve_stream(stream, Side::Listener);
-                continue;
-            }
-            let mut node = TcpStream::connect(address).unwrap();
-            let (mut answers, mut client) = (node.try_clone().unwrap(), stream.try_clone().unwrap());
-            thread::spawn(move || {
-                let _ = std::io::copy(&mut answers, &mut client);
-                let _ = client.shutdown(Shutdown::Write);
-            });
-            let _ = std::io::copy(&mut stream, &mut node);
-        }
-    });
-    let client = start::<R>(using(TlsMode::Prefer));
-    let refused = R::wait(|| client.info(format!("{between}/secrets"))).unwrap_err();
-    assert!(refused.to_string().contains("this node speaks TLS"), "{refused}");
+    assert!(refused.to_string().ends_with("turn TLS off"), "{refused}");
+    assert_eq!(info(TlsMode::Never, plain).unwrap(), Offset(0));
 }
 
 /// NC-TLS-012: neither side needs to know the other's certificate, but both must have one from the authority.

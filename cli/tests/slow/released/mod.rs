@@ -134,7 +134,7 @@ fn tables_continue_with_their_positions_versions_and_rejects() {
 }
 
 #[test]
-fn a_node_keeps_its_key_and_the_nodes_that_it_has_met() {
+fn a_node_keeps_its_key_and_ignores_the_list_of_nodes_that_it_has_met() {
     let dir = unpack("790cca54/tls");
     let identity = run(&dir, "cksum data/tls.pem data/node");
     let mut node = dir.spawn("serve --listen 127.0.0.1:0");
@@ -142,5 +142,5 @@ fn a_node_keeps_its_key_and_the_nodes_that_it_has_met() {
     let address = serving.rsplit(' ').next().unwrap();
     assert_eq!(run(&dir, &format!("records {address}/x --tls always")), "1 2 3");
     assert_eq!(run(&dir, "cksum data/tls.pem data/node"), identity);
-    assert_eq!(run(&dir, "cat data/tls-nodes"), format!("127.0.0.1:4747 {address}"));
+    assert_eq!(run(&dir, "cat data/tls-nodes"), "127.0.0.1:4747");
 }

@@ -20,30 +20,25 @@ use crate::machine::{DisconnectReason, is_final};
 /// Bytes read at a time: the answer to a ClientHello has about 1 KiB.
 const READ: usize = 4 << 10;
 
-/// How a peer has answered.
-#[derive(Debug)]
-pub(crate) enum Dialled {
-    /// With TLS.
-    Tls(Box<Session>),
-    /// That it does not understand TLS. The stream is of no more use.
-    NoTls,
-}
+/// Why a peer that answers ERROR(PREFACE) is not connected to. Anybody on the way can send that, so it is no reason to give up TLS.
+pub(crate) const NO_TLS: &str =
+    "the node does not speak TLS, or somebody answers in its place; if you trust the network, turn TLS off";
 
 /// Begins TLS on a stream that is just connected. `name`: the peer's, for its certificate.
 ///
 /// # Errors
-/// The stream is lost, the peer has no valid certificate, or it refuses connections now.
+/// The stream is lost, the peer has no valid certificate, or it answers without TLS.
 pub(super) async fn shake_hands<Rt: Runtime>(
     stream: &mut Rt::Stream,
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
-) -> Result<Dialled, DisconnectReason> {
+) -> Result<Box<Session>, DisconnectReason> {
     let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
     let mut shaking = Shaking { session: Box::new(Session::new(tls)), is_tls: None, answer: BytesMut::new() };
     poll_fn(|cx| shaking.poll::<Rt>(stream, cx)).await?;
     match refusal(&shaking.answer) {
-        None => Ok(Dialled::Tls(shaking.session)),
-        Some(ErrorFrame { code: ErrorCode::PREFACE, .. }) => Ok(Dialled::NoTls),
+        None => Ok(shaking.session),
+        Some(ErrorFrame { code: ErrorCode::PREFACE, .. }) => Err(DisconnectReason::Io(NO_TLS.to_owned())),
         Some(ErrorFrame { code, text, .. }) => {
             let error = ConnectionError::Theirs { code, text };
             // Anybody could say so without TLS: it must not end a receiver for good.

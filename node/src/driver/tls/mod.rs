@@ -7,17 +7,15 @@
 //! |---|---|
 //! | `stream` | a byte stream with or without TLS; telling them apart |
 //! | `session` | one TLS connection: its buffers |
-//! | `handshake` | the dialler's side: TLS, or a peer that does not understand it |
+//! | `handshake` | the dialler's side: TLS, or an answer without it |
 //! | `config`, `flaws` | configurations for rustls; what is wrong with a certificate |
 //! | `identity` | the node's key and certificate; authorities |
-//! | `known` | nodes that were met by TLS |
-//! | `private_file` | writing the files of the last two |
+//! | `private_file` | writing the file with the key |
 
 mod config;
 mod flaws;
 mod handshake;
 mod identity;
-mod known;
 mod private_file;
 mod session;
 mod stream;
@@ -32,8 +30,8 @@ use rustls::pki_types::ServerName;
 
 use self::config::Certificates;
 use self::flaws::Flaw;
-pub(crate) use self::handshake::Dialled;
-use self::known::{KnownNodes, Warned};
+pub(crate) use self::handshake::NO_TLS;
+use self::session::Session;
 pub(crate) use self::session::refusal;
 pub(crate) use self::stream::{Accepting, Caller, News, Security, TlsStream};
 use crate::driver::Runtime;
@@ -47,20 +45,18 @@ use crate::wake::lock;
 const ALPN: &[u8] = b"netchan/1";
 
 /// Which connections to other nodes use TLS. Connections within a machine, through the socket in the data directory, never do.
+///
+/// A connection that is to use TLS is never made without it, whatever the other side answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TlsMode {
-    /// All beyond loopback. A node that does not understand TLS is connected to without it, with a warning, unless it was met
-    /// by TLS before.
+    /// All beyond loopback.
     #[default]
     Auto,
-    /// All, also on loopback. A node that does not understand TLS is an error.
+    /// All, also on loopback.
     Always,
     /// None. The node still accepts TLS from others.
     Never,
-    /// As `Auto`, but also on loopback: for tests of what happens between machines.
-    #[doc(hidden)]
-    Prefer,
 }
 
 /// The settings for TLS.
@@ -73,8 +69,6 @@ pub(crate) struct TlsSettings {
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
     /// Peers must have a certificate from one of these authorities.
     pub(crate) authorities: Option<PathBuf>,
-    /// Where nodes that were met by TLS are remembered, if not in the data directory.
-    pub(crate) known_nodes: Option<PathBuf>,
 }
 
 impl TlsSettings {
@@ -99,9 +93,6 @@ pub(crate) struct Tls {
     /// Held while files are read, so that older contents never replace newer ones.
     loading: Mutex<()>,
     accepting: OnceLock<Arc<Accepting>>,
-    known: KnownNodes,
-    /// Nodes that do not understand TLS.
-    warned: Warned,
 }
 
 impl Tls {
@@ -112,15 +103,12 @@ impl Tls {
     pub(crate) fn new(settings: TlsSettings, data_dir: Option<&Path>) -> Result<Tls, Error> {
         let certificates = Certificates::read(&settings)?;
         settings.warn_of(certificates.flaw(false));
-        let known = settings.known_nodes.clone().or_else(|| Some(data_dir?.join(known::FILE)));
         Ok(Tls {
             settings,
             data_dir: data_dir.map(Path::to_owned),
             certificates: Mutex::new(certificates),
             loading: Mutex::new(()),
             accepting: OnceLock::new(),
-            known: KnownNodes::new(known),
-            warned: Warned::default(),
         })
     }
 
@@ -128,7 +116,7 @@ impl Tls {
     pub(crate) fn is_wanted(&self, address: IpAddr) -> bool {
         match self.settings.mode {
             TlsMode::Auto => !address.to_canonical().is_loopback(),
-            TlsMode::Always | TlsMode::Prefer => true,
+            TlsMode::Always => true,
             TlsMode::Never => false,
         }
     }
@@ -141,12 +129,12 @@ impl Tls {
     /// Begins TLS on a stream that was just connected to `remote`.
     ///
     /// # Errors
-    /// The stream is lost, the peer has no valid certificate, or it refuses connections now.
+    /// The stream is lost, the peer has no valid certificate, or it answers without TLS.
     pub(crate) async fn dial<Rt: Runtime>(
         &self,
         stream: &mut Rt::Stream,
         remote: &Remote,
-    ) -> Result<Dialled, DisconnectReason> {
+    ) -> Result<Box<Session>, DisconnectReason> {
         // Names that no certificate can have are only valid for this machine's resolver.
         let name =
             ServerName::try_from(remote.host.clone()).or_else(|error| match self.has_authorities() {
@@ -154,46 +142,6 @@ impl Tls {
                 false => Ok(ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED))),
             })?;
         handshake::shake_hands::<Rt>(stream, self.unexpired_client::<Rt>().await, name).await
-    }
-
-    /// Whether this program has met `remote` by TLS.
-    pub(crate) fn has_met(&self, remote: &Remote) -> bool {
-        self.known.has_met(&remote.to_string())
-    }
-
-    /// Notes that `remote` was met by TLS. Blocks.
-    pub(crate) fn remember(&self, remote: &Remote) {
-        self.known.add(&remote.to_string());
-    }
-
-    /// Whether `remote` may be connected to without TLS, which it seems not to understand. Blocks.
-    ///
-    /// # Errors
-    /// Says why not, and what to do.
-    pub(crate) fn allow_plain(&self, remote: &Remote) -> io::Result<()> {
-        let node = remote.to_string();
-        let refuse = |what: String| Err(io::Error::new(io::ErrorKind::PermissionDenied, what));
-        if self.settings.mode == TlsMode::Always || self.has_authorities() {
-            return refuse("the node does not understand TLS, and the settings require it".to_owned());
-        }
-        let remedy = match self.known.remedy(&node) {
-            Err(error) => {
-                return refuse(format!(
-                    "the node answers that it does not understand TLS, and it is unknown whether it did before: {error}"
-                ));
-            }
-            Ok(remedy) => remedy,
-        };
-        if let Some(remedy) = remedy {
-            return refuse(format!(
-                "the node answers that it does not understand TLS, but it did before: either somebody between here and there \
-                 answers in its place, or it now runs an older netchan. If you know that it does, {remedy}"
-            ));
-        }
-        if self.warned.is_first(&node) {
-            tracing::warn!(%node, "the node does not understand TLS, so the connection is not encrypted: update its netchan");
-        }
-        Ok(())
     }
 
     /// What a listener needs. Reads or makes the node's key at the first call, and blocks for it.
@@ -210,7 +158,7 @@ impl Tls {
         let accepting = Accepting {
             config: Mutex::new(certificates.server(self.data_dir.as_deref())?),
             is_required: self.settings.is_required || self.has_authorities(),
-            warned: Warned::default(),
+            warned: Mutex::default(),
         };
         Ok(Arc::clone(self.accepting.get_or_init(|| accepting.into())))
     }

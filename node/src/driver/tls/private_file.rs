@@ -4,15 +4,10 @@ use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Appends to a file.
-pub(super) fn append(path: &Path, content: &[u8]) -> io::Result<()> {
-    write(path, OpenOptions::new().append(true), content)
-}
-
 /// Replaces a file as a whole: after a power failure it has its old content or the new one.
 pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
-    let written = write(&temporary, OpenOptions::new().write(true).truncate(true), content);
+    let written = write(&temporary, content);
     let replaced = written.and_then(|()| fs::rename(&temporary, path));
     if replaced.is_err() {
         let _ = fs::remove_file(&temporary);
@@ -21,14 +16,15 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Creates the file, and its directory, if they are missing.
-fn write(path: &Path, options: &mut OpenOptions, content: &[u8]) -> io::Result<()> {
+fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut dirs = DirBuilder::new();
-    crate::os::make_private(options, &mut dirs);
+    let mut options = OpenOptions::new();
+    crate::os::make_private(&mut options, &mut dirs);
     if let Some(dir) = path.parent() {
         dirs.recursive(true).create(dir)?;
     }
     let is_new = !path.exists();
-    let mut file = options.create(true).open(path)?;
+    let mut file = options.write(true).truncate(true).create(true).open(path)?;
     if is_new {
         netchan_store::files::inherit_owner(path);
     }

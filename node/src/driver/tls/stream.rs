@@ -1,5 +1,6 @@
 //! A byte stream that may use TLS, and the listener's side of finding out: TLS and plain connections come to the same port.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +11,6 @@ use bytes::BytesMut;
 use netchan_proto::conn::{Outbound, Transport};
 
 use super::config::Listening;
-use super::known::Warned;
 use super::session::Session;
 use crate::driver::{Keepalive, Runtime};
 use crate::sync::Mutex;
@@ -19,14 +19,17 @@ use crate::wake::lock;
 /// The first byte of a TLS connection: that of a handshake record.
 const TLS: u8 = 0x16;
 
+/// Addresses that are remembered in order to warn of each only once. Strangers must not fill the memory with more.
+const MAX_WARNED: usize = 4096;
+
 /// What a listener does with connections of other machines.
 #[derive(Debug)]
 pub(crate) struct Accepting {
     pub(super) config: Mutex<Listening>,
     /// Peers beyond this machine must use TLS.
     pub(super) is_required: bool,
-    /// Those that do not.
-    pub(super) warned: Warned,
+    /// Those that do not, and that a warning was given about.
+    pub(super) warned: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl Accepting {
@@ -50,8 +53,6 @@ pub(crate) enum Security {
     /// By nothing that this program knows of.
     #[default]
     Plain,
-    /// By nothing, since the peer does not understand TLS.
-    Fallback,
     /// The peer's first byte will tell. Nothing is written before.
     Undecided(Arc<Accepting>, Caller),
     /// By TLS.
@@ -80,10 +81,10 @@ pub(crate) enum News {
 impl<Rt: Runtime> TlsStream<Rt> {
     pub(crate) fn new(stream: Rt::Stream, security: Security) -> TlsStream<Rt> {
         let mut stream = TlsStream { stream, security, news: None };
-        match &stream.security {
-            Security::Fallback => stream.news = Some(News::Transport(Transport::Fallback)),
-            Security::Tls(session) if !session.is_handshaking() => stream.news = session.news().ok(),
-            _ => {}
+        if let Security::Tls(session) = &stream.security
+            && !session.is_handshaking()
+        {
+            stream.news = session.news().ok();
         }
         stream
     }
@@ -118,7 +119,7 @@ impl<Rt: Runtime> TlsStream<Rt> {
     #[inline]
     pub(crate) fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         match &mut self.security {
-            Security::Plain | Security::Fallback => Rt::poll_read(&mut self.stream, into, cx),
+            Security::Plain => Rt::poll_read(&mut self.stream, into, cx),
             _ => self.poll_read_slow(into, cx),
         }
     }
@@ -161,7 +162,7 @@ impl<Rt: Runtime> TlsStream<Rt> {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         match &mut self.security {
-            Security::Plain | Security::Fallback => Rt::poll_write(&mut self.stream, from, cx),
+            Security::Plain => Rt::poll_write(&mut self.stream, from, cx),
             Security::Undecided(..) => Poll::Pending,
             Security::Tls(session) => session.poll_write::<Rt>(&mut self.stream, from, cx),
         }
@@ -227,11 +228,19 @@ impl Accepting {
             if needs_certificate || (is_far && self.is_required) {
                 return News::Refused;
             }
-            if is_far && self.warned.is_first(&peer.to_string()) {
-                tracing::warn!(%peer, "a peer connects without encryption; its netchan may be older than this one");
+            if is_far && self.is_first_warning(peer) {
+                tracing::warn!(%peer, "a peer connects without encryption");
             }
         }
-        News::Transport(Transport::Fallback)
+        News::Transport(Transport::Declined)
+    }
+
+    fn is_first_warning(&self, peer: IpAddr) -> bool {
+        let mut warned = lock(&self.warned);
+        if warned.len() >= MAX_WARNED {
+            warned.clear();
+        }
+        warned.insert(peer)
     }
 }
 
@@ -246,7 +255,7 @@ mod tests {
         for is_required in [false, true] {
             let tls = Tls::new(TlsSettings { is_required, ..TlsSettings::default() }, None).unwrap();
             let accepting = tls.accepting().unwrap();
-            let plain = News::Transport(Transport::Fallback);
+            let plain = News::Transport(Transport::Declined);
             for (address, is_far) in [
                 (None, false),
                 (Some("127.0.0.1"), false),

@@ -6,8 +6,7 @@ use std::task::Poll;
 
 use netchan_proto::bucket::{BucketRole, BucketStatus};
 use netchan_proto::wire::{
-    CursorInfo, CursorKey, CursorsReply, LogInfo, MemberInfo, MemberState, MembersReply, NodeStatus, Reply,
-    Request,
+    CursorInfo, CursorKey, CursorsReply, LogInfo, MemberInfo, MemberState, NodeStatus, Reply, Request,
 };
 use netchan_proto::{ChannelName, Durability, Epoch, Instant, LogId, NodeId, Offset, Positions, Timestamp};
 
