@@ -141,8 +141,13 @@ fn decode(token: &[u8], key: &[u8]) -> Result<Option<Value>, String> {
     let (signed, signature) =
         str::from_utf8(token).ok().and_then(|it| it.rsplit_once('.')).ok_or_else(invalid)?;
     let (header, claims) = signed.split_once('.').ok_or_else(invalid)?;
+    let header = json(header).ok_or_else(invalid)?;
+    // RFC 7515, 4.1.11: the signer forbids accepting the token without these extensions, and none is known here.
+    if header.get("crit").is_some() {
+        return Err("the token's header has `crit`, and the node supports no extensions".to_owned());
+    }
     // Java's jjwt chooses among these by the length of the key.
-    let algorithm = match json(header).ok_or_else(invalid)?["alg"].as_str() {
+    let algorithm = match header["alg"].as_str() {
         Some("HS256") => Algorithm::HS256,
         Some("HS384") => Algorithm::HS384,
         Some("HS512") => Algorithm::HS512,

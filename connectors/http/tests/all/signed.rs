@@ -137,3 +137,16 @@ async fn a_take_whose_token_ends_while_it_waits_gets_no_job() {
     let taken = site.call("POST /v1/jobs/b", &[&bearer], "").await.is(200).json().await;
     assert_eq!((refused, &taken["jobs"][0]["attempt"]), (401, &json!(1)));
 }
+
+/// NC-HTP-007
+#[tokio::test]
+async fn a_token_with_a_critical_extension_is_refused() {
+    let site = site().await;
+    let claims = json!({"exp": get_current_timestamp() + 3600, "netchan": {"read": ["a"]}});
+    for (crit, expected) in [(None, 200), (Some(vec!["only-from".to_owned()]), 401), (Some(Vec::new()), 401)]
+    {
+        let header = Header { crit, ..Header::default() };
+        let token = jsonwebtoken::encode(&header, &claims, &EncodingKey::from_secret(&OLD).unwrap());
+        assert_eq!(status(&site, "GET a", &token.unwrap()).await, expected);
+    }
+}
