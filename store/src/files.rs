@@ -1,8 +1,12 @@
 //! Files that are not part of a log, for the other crates of this project. This is no public API.
 
+mod watch;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+
+pub use self::watch::FileWatch;
 
 /// The most bytes of a file with settings, keys or certificates. A system's bundle of authorities has a quarter of it.
 pub const MAX_SETTINGS_FILE: u64 = 1 << 20;

@@ -16,5 +16,6 @@ mod restarts;
 mod services;
 mod settings;
 mod stored_positions;
+mod token_files;
 mod without_waiting;
 mod workers;

@@ -43,7 +43,7 @@ pub(crate) struct Http {
     pub(crate) http_public: Vec<String>,
     /// Accept JSON Web Tokens that are signed with a key in this file
     ///
-    /// `netchan token --file FILE` adds a key, and SIGHUP reads the file again. See docs/web-apps.md.
+    /// `netchan token --file FILE` adds a key, and the node notices that. See docs/web-apps.md.
     #[arg(long, value_name = "FILE", env = "NETCHAN_HTTP_JWT_FILE", hide_short_help = true)]
     pub(crate) http_jwt_file: Option<PathBuf>,
     /// Most connections to --http: by default 16384, or a sixth of the limit of open files

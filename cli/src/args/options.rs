@@ -71,7 +71,7 @@ pub(crate) struct Home {
 pub(crate) struct Listen {
     /// Address to listen on, or `none` [default: 127.0.0.1:4747 if it is free, otherwise none]
     ///
-    /// ADDR is ADDRESS:PORT. An address beyond loopback requires a token or --insecure.
+    /// ADDR is ADDRESS:PORT. Other users, and an address beyond loopback, require a token or --insecure.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_LISTEN", value_parser = address_or_none)]
     pub(crate) listen: Option<String>,
     /// Address at which members of the cluster reach this node, behind a port mapping
@@ -82,7 +82,7 @@ pub(crate) struct Listen {
     /// Name of this node in its cluster [default: the host name]
     #[arg(long, value_name = "NAME", env = "NETCHAN_NAME", value_parser = node_name, hide_short_help = true)]
     pub(crate) name: Option<String>,
-    /// Let other machines connect without a token, and use HTTP without TLS
+    /// Let other users and machines connect without a token, and use HTTP without TLS
     #[arg(long, env = "NETCHAN_INSECURE")]
     pub(crate) insecure: bool,
     /// Refuse peers of other machines that do not use TLS
@@ -90,7 +90,7 @@ pub(crate) struct Listen {
     pub(crate) require_tls: bool,
     /// Serve Prometheus metrics at http://ADDR/metrics, and /healthz and /ready
     ///
-    /// Metrics are served without a token, so an address beyond loopback requires --insecure.
+    /// Other users need a token with the rights read,status. --insecure serves everybody, and an address beyond loopback requires it.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_METRICS", value_parser = address)]
     pub(crate) metrics: Option<String>,
     /// Accept the token in FILE too, with these rights only; can be repeated

@@ -44,18 +44,18 @@ Examples:
 /// Run a node that serves this machine's channels over the network
 ///
 /// Other machines can connect only with --listen and an address that they can reach, such as 0.0.0.0:4747. Programs on
-/// this machine need no such node. SIGHUP reads the grants, tokens and certificates again.
+/// this machine need no such node. Without a token, it serves only this user and root.
 ///
 /// To back a node up while it runs, use --bucket; `netchan restore` brings it back. A stop uploads the rest, and has exit code 1 if that
 /// fails. Or stop all programs that use the data directory, and copy that.
 ///
 /// Limits of size hold for each channel. To protect the disk as a whole, use --keep-free or --when-full trim-oldest.
 ///
-/// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
+/// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 for this user alone. To have the token, the grants and
 /// the limits hold then too, put them into the configuration file (`netchan config --example`).
 ///
-/// To end a grant, remove it from the configuration file, or replace the token in its file, and send SIGHUP. A `send` that serves this machine's channels notices both by
-/// itself. Commands that connect with the old token end, and must be started again.
+/// To end a grant, remove it from the configuration file, or delete its file. The node notices changed grants, tokens and certificates by itself, and at once
+/// at SIGHUP. Commands that connect with the old token end, unless their file has a new one.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
 #[command(mut_arg("keys", |keys| keys.hide_short_help(true)))]

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::program::TestDir;
+use crate::program::{Output, TestDir};
 
 const PRELUDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/crossing/prelude.sh");
 
@@ -47,6 +47,26 @@ impl Shell {
         self.codes.read_line(&mut code).unwrap();
         let code = code.trim().parse().unwrap_or_else(|_| panic!("the shell has ended at: {line}"));
         Said { code, stdout: self.read(".stdout"), stderr: self.read(".stderr") }
+    }
+
+    /// Returns false, and reports the test as skipped, unless it runs as root.
+    pub(crate) fn can_change_user(&self) -> bool {
+        let can = self.dir.shell("setpriv --reuid 65534 true").status().unwrap().success();
+        if !can {
+            netchan_suite::skip("root, to act as another user");
+        }
+        can
+    }
+
+    /// Runs a line as another user, who finds the program at `$netchan`. The shell itself cannot: its namespace has only one user.
+    pub(crate) fn run_as_stranger(&mut self, line: &str) -> Output {
+        self.lines.push(format!("# as another user: {line}"));
+        let program = env!("CARGO_BIN_EXE_netchan");
+        let user = "--reuid 65534 --regid 65534 --clear-groups";
+        let mut command =
+            self.dir.shell(&format!(r#"cd / && exec setpriv {user} bash -c "$LINE" 9<{program}"#));
+        command.env("LINE", line).env("netchan", "/proc/self/fd/9").env("NETCHAN_CONFIG", "none");
+        self.dir.spawn_command(command).wait()
     }
 
     pub(crate) fn read(&self, file: &str) -> String {

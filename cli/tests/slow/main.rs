@@ -46,6 +46,7 @@ mod members;
 mod metrics;
 mod multiline;
 mod nodes_without_groups;
+mod other_users;
 mod output_directory;
 mod partitions;
 mod patterns;

@@ -1,6 +1,6 @@
 //! An axum application that logs its orders to a channel, and mounts the node below `/netchan`.
 //!
-//! Run `cargo run -p netchan-http --example axum`, open <http://127.0.0.1:3000/netchan/>, and send an order:
+//! Run `NETCHAN_TOKEN=secret cargo run -p netchan-http --example axum`, open <http://127.0.0.1:3000/netchan/>, enter the token, and send an order:
 //! `curl -d 'one coffee' http://127.0.0.1:3000/order`.
 
 use std::error::Error;
@@ -16,17 +16,19 @@ use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    let token = std::env::var("NETCHAN_TOKEN").map_err(|_| "set NETCHAN_TOKEN")?;
     let listener = TcpListener::bind("127.0.0.1:3000").await?;
     println!("the node's page is at http://{}/netchan/", listener.local_addr()?);
-    serve(listener, async { drop(tokio::signal::ctrl_c().await) }).await
+    serve(listener, &token, async { drop(tokio::signal::ctrl_c().await) }).await
 }
 
 async fn serve(
     listener: TcpListener,
+    token: &str,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), Box<dyn Error>> {
     let data = tempfile::tempdir()?;
-    let node = Node::builder().data_dir(data.path()).start().await?;
+    let node = Node::builder().data_dir(data.path()).token(token).start().await?;
     let channels = Service::builder(&node).open()?;
     let app = Router::new()
         .route("/order", post(order))
@@ -60,11 +62,10 @@ async fn an_order_reaches_a_live_reader_that_does_not_delay_the_stop() {
     };
     let client = async {
         drop(ask("POST /order HTTP/1.0\r\nContent-Length: 3\r\n\r\ntea", "HTTP/1.0 201 Created").await);
-        let reader =
-            ask("GET /netchan/v1/stream/orders?offset=-1&live=sse&format=lines HTTP/1.0\r\n\r\n", "data:tea")
-                .await;
+        let line = "GET /netchan/v1/stream/orders?offset=-1&live=sse&format=lines HTTP/1.0";
+        let reader = ask(&format!("{line}\r\nAuthorization: Bearer secret\r\n\r\n"), "data:tea").await;
         stop.send(()).unwrap();
         reader
     };
-    tokio::join!(serve(listener, async { stopped.await.unwrap() }), client).0.unwrap();
+    tokio::join!(serve(listener, "secret", async { stopped.await.unwrap() }), client).0.unwrap();
 }

@@ -17,6 +17,7 @@ use netchan_proto::Token;
 use crate::jwt::{Grant, Keys};
 use crate::public::Public;
 use crate::response::{Refusal, Response, WithHeaders, empty};
+use crate::users::User;
 
 /// The clients that can reach the server. The server puts this into the extensions of each request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,10 +25,16 @@ pub(crate) enum Exposure {
     /// Only this machine. It is also assumed for a program's own server.
     #[default]
     Loopback,
-    /// Other machines, which need a token even if the node has none any more.
+    /// Other machines, which need a token.
     Network,
     /// Other machines, with `insecure`.
     Insecure,
+}
+
+/// The token in `Authorization`.
+pub(crate) fn bearer(headers: &hyper::HeaderMap) -> Option<&[u8]> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.as_bytes().split_at_checked("bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii_start())
 }
 
 /// The value of a header. One that is not ASCII becomes U+FFFD, so that it counts as wrong and not as missing.
@@ -157,14 +164,10 @@ enum Credential {
 
 impl Credential {
     fn of(request: &Parts, node: &Node, keys: &Keys) -> Credential {
-        let bearer = request.headers.get(header::AUTHORIZATION).and_then(|value| {
-            let (scheme, token) = value.as_bytes().split_at_checked("bearer ".len())?;
-            scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii_start())
-        });
         let is_shared = |token: &[u8]| {
             !token.contains(&b'.') || (node.rights(None).is_none() && node.rights(Some(token)).is_some())
         };
-        match bearer {
+        match bearer(&request.headers) {
             Some(token) if keys.is_empty() || is_shared(token) => Credential::Shared(token.to_vec()),
             Some(token) => keys.verify(token).map_or_else(Credential::Refused, Credential::Signed),
             None if keys.is_empty() => Credential::None,
@@ -191,13 +194,22 @@ pub(crate) struct Client {
     keys: Arc<Keys>,
     credential: Credential,
     exposure: Exposure,
+    user: User,
+    /// The node has public channels. Their cache may run as the node's own user, and pass on anybody's requests.
+    may_be_cache: bool,
     trusts_host: bool,
     /// Set for a read that needs no rights while its channel is public.
     public: Option<Arc<Public>>,
 }
 
 impl Client {
-    pub(crate) fn of(request: &Parts, node: &Node, origins: &Origins, keys: &Arc<Keys>) -> Client {
+    pub(crate) fn of(
+        request: &Parts,
+        node: &Node,
+        origins: &Origins,
+        keys: &Arc<Keys>,
+        public: &Public,
+    ) -> Client {
         let exposure = request.extensions.get().copied().unwrap_or_default();
         let trusts_host =
             exposure == Exposure::Insecure || host(request).is_none_or(|host| origins.trusts(host));
@@ -206,6 +218,8 @@ impl Client {
             keys: Arc::clone(keys),
             credential: Credential::of(request, node, keys),
             exposure,
+            user: request.extensions.get().cloned().unwrap_or_default(),
+            may_be_cache: !public.is_empty(),
             trusts_host,
             public: None,
         }
@@ -262,10 +276,13 @@ impl Client {
         match (anonymous.filter(|_| self.keys.is_empty()), &self.credential) {
             (_, Credential::Signed(grant)) => self.keys.rights(grant).map_err(refuse),
             (_, Credential::Refused(why)) => Err(refuse(why)),
-            (Some(_), _) if is_public => {
-                Err(refuse("other machines need a token, and the node has none any more"))
+            (Some(_), _) if self.may_be_cache && !matches!(self.user, User::Welcome) => Err(refuse(
+                "a node with public channels needs a token for all other requests, and its owner has not given it one",
+            )),
+            (Some(rights), _) if self.trusts_host => {
+                self.user.check().map_err(Refusal::forbidden)?;
+                Ok(rights)
             }
-            (Some(rights), _) if self.trusts_host => Ok(rights),
             (Some(_), _) => Err(Refusal::forbidden(
                 "a node without a token answers only to localhost, an IP address, or the host of an allowed origin",
             )),

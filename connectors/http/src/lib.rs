@@ -22,6 +22,7 @@ mod slots;
 mod stall;
 mod stream;
 mod tls;
+mod users;
 
 pub use self::metrics::MetricsServer;
 pub use self::response::Body;

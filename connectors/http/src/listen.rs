@@ -37,11 +37,11 @@ pub(crate) fn exposed(what: &str, address: SocketAddr, danger: &str) -> Error {
     )
 }
 
-/// The next connection. Cancel safe.
-pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
+/// The next connection, and its peer's address. Cancel safe.
+pub(crate) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => return stream,
+            Ok(accepted) => return accepted,
             Err(error) => tracing::warn!(%error, "accepting an HTTP connection failed"),
         }
         tokio::time::sleep(ACCEPT_PAUSE).await;

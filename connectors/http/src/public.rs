@@ -30,6 +30,10 @@ impl Public {
         Ok(())
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).by_pattern().next().is_none()
+    }
+
     pub(crate) fn has(&self, channel: &ChannelName) -> bool {
         self.0.read().unwrap_or_else(PoisonError::into_inner).on(channel).has(Permissions::READ)
     }

@@ -33,11 +33,14 @@ use crate::service::Service;
 use crate::slots::{Crowded, Slot, Slots};
 use crate::stall::{Peer, RequestTimer, WriteTimeout};
 use crate::tls::Certificate;
+use crate::users::{User, Users};
 
 /// A reader needs a second descriptor if another program has the data directory, and most must remain for the node.
 const DESCRIPTORS_PER_CONNECTION: u64 = 6;
 
 /// A port that serves a [`Service`]. Dropping it closes all connections.
+///
+/// If the node has no token, the port serves only this program's user and root.
 ///
 /// It can listen before the node is started. Then `/healthz` answers during a long start, and other requests get 503.
 /// The connection of an `EventSource` is closed in place of any 503, so that the browser tries again.
@@ -64,7 +67,8 @@ impl ServerBuilder {
         ServerBuilder { certificate: Some((chain.into(), key.into())), ..self }
     }
 
-    /// Allows an address beyond loopback without a certificate or a token. Tokens that the node has still apply.
+    /// Opens a node without a token to every user, and allows an address beyond loopback without a certificate or a token. Tokens that
+    /// the node has still apply.
     pub fn insecure(self, insecure: bool) -> ServerBuilder {
         ServerBuilder { insecure, ..self }
     }
@@ -101,7 +105,7 @@ impl ServerBuilder {
             service: OnceLock::new(),
             stopping: SetOnce::new(),
         });
-        let task = tokio::spawn(Arc::clone(&shared).accept(listener));
+        let task = tokio::spawn(Arc::clone(&shared).accept(listener, Users::new(address, self.insecure)));
         Ok(Server { address, shared, task })
     }
 }
@@ -127,9 +131,9 @@ impl Server {
     /// Answers requests with `service` from now on, in the background.
     ///
     /// # Errors
-    /// [`ErrorKind::Denied`] if other machines can connect and the node has no token; [`ErrorKind::Config`] at a second call.
+    /// [`ErrorKind::Denied`] if other machines can connect, and the node has neither a token nor public channels; [`ErrorKind::Config`] at a second call.
     pub fn serve(&self, service: Service) -> Result<(), Error> {
-        if self.shared.exposure == Exposure::Network && service.is_open_to_all() {
+        if self.shared.exposure == Exposure::Network && !service.has_tokens() && !service.has_public() {
             return Err(listen::exposed("HTTP", self.address, "the node has no token"));
         }
         self.shared
@@ -187,20 +191,21 @@ impl Shared {
         if self.certificate.is_some() { Scheme::HTTPS } else { Scheme::HTTP }
     }
 
-    async fn accept(self: Arc<Self>, listener: TcpListener) {
+    async fn accept(self: Arc<Self>, listener: TcpListener, mut users: Users) {
         let mut connections = JoinSet::new();
         loop {
-            let (socket, slot) = tokio::select! {
+            let ((socket, address), slot) = tokio::select! {
                 biased;
                 _ = self.stopping.wait() => break,
                 accepted = async { (listen::accept(&listener).await, self.slots.take().await) } => accepted,
             };
             while connections.try_join_next().is_some() {}
             let (shared, Some(slot)) = (Arc::clone(&self), slot) else { continue };
+            let user = users.of(address, self.service.get().is_some_and(Service::has_tokens));
             connections.spawn(async move {
                 let ended = tokio::select! {
                     biased;
-                    ended = shared.connection(socket, &slot) => ended,
+                    ended = shared.connection(socket, &slot, &user) => ended,
                     () = slot.wanted_back() => Ok(()),
                 };
                 ended.unwrap_or_else(|error| tracing::debug!(%error, "an HTTP connection failed"));
@@ -210,20 +215,26 @@ impl Shared {
         while connections.join_next().await.is_some() {}
     }
 
-    async fn connection(&self, socket: TcpStream, slot: &Slot) -> io::Result<()> {
+    async fn connection(&self, socket: TcpStream, slot: &Slot, user: &User) -> io::Result<()> {
         socket.set_nodelay(true)?;
         let peer = Arc::<Peer>::default();
         let socket = WriteTimeout::new(socket, Arc::clone(&peer));
         match self.certificate.as_ref().map(Certificate::acceptor) {
             Some(tls) => {
-                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??), slot, peer)
-                    .await
+                let socket = timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??;
+                self.requests(Box::new(socket), slot, peer, user).await
             }
-            None => self.requests(Box::new(socket), slot, peer).await,
+            None => self.requests(Box::new(socket), slot, peer, user).await,
         }
     }
 
-    async fn requests(&self, socket: Box<dyn Socket>, slot: &Slot, peer: Arc<Peer>) -> io::Result<()> {
+    async fn requests(
+        &self,
+        socket: Box<dyn Socket>,
+        slot: &Slot,
+        peer: Arc<Peer>,
+        user: &User,
+    ) -> io::Result<()> {
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(RequestTimer(Arc::clone(&peer)))
@@ -232,7 +243,7 @@ impl Shared {
                 .max_header_size(MAX_HEAD)
                 .serve_connection(
                     TokioIo::new(socket),
-                    service_fn(|request| self.respond(request, slot, &peer))
+                    service_fn(|request| self.respond(request, slot, &peer, user))
                 )
         );
         tokio::select! {
@@ -248,6 +259,7 @@ impl Shared {
         mut request: Request<Incoming>,
         slot: &Slot,
         peer: &Peer,
+        user: &User,
     ) -> io::Result<Response> {
         let is_proxied = request.method() != Method::OPTIONS
             && is_proxied(request.headers())
@@ -259,6 +271,7 @@ impl Shared {
             request.extensions_mut().insert(Crowded);
         }
         request.extensions_mut().insert(self.exposure);
+        request.extensions_mut().insert(user.clone());
         request.extensions_mut().insert(self.scheme());
         let Ok(response) = match (self.service.get(), request.uri().path()) {
             (Some(service), _) => service.clone().call(request).await,

@@ -26,12 +26,13 @@ use crate::public::Public;
 use crate::response::{Body, JSON, Refusal, Response, WithHeaders, typed};
 use crate::slots::Crowded;
 use crate::stream::{EXPOSED, Streams, Upload, discard};
+use crate::users::User;
 
 /// The routes of a node: its channels, its page and its metrics. Cheap to clone.
 ///
-/// Give it to a [`Server`](crate::Server), or mount it as a tower service. The node's tokens and grants apply. **Without a token,
-/// every program that reaches it can read, write and delete all channels.** A server of your own must also provide TLS, and limit its
-/// connections.
+/// Give it to a [`Server`](crate::Server), or mount it as a tower service. The node's tokens and grants apply. A server
+/// of your own must provide TLS, and limit its connections. It cannot show who has connected, so there the node needs a token, or the
+/// service must be [`insecure`](ServiceBuilder::insecure).
 ///
 /// Open only one for a data directory. It deletes expired channels until its last clone is dropped.
 #[derive(Clone, Debug)]
@@ -43,6 +44,7 @@ pub struct Service(Arc<Routes>);
 pub struct ServiceBuilder {
     node: Node,
     origins: Vec<String>,
+    insecure: bool,
     long_poll: Duration,
 }
 
@@ -55,6 +57,12 @@ impl ServiceBuilder {
         self
     }
 
+    /// Lets every request read, write and delete all channels of a node without a token. It is for a server of your own that checks
+    /// its users itself. Tokens that the node has still apply.
+    pub fn insecure(self, insecure: bool) -> ServiceBuilder {
+        ServiceBuilder { insecure, ..self }
+    }
+
     /// How long a long poll waits for records or jobs. The default is 20 seconds.
     pub fn long_poll(self, long_poll: Duration) -> ServiceBuilder {
         ServiceBuilder { long_poll, ..self }
@@ -65,7 +73,7 @@ impl ServiceBuilder {
     /// # Errors
     /// [`ErrorKind::Config`] for an invalid origin, a long poll that is not between 100 ms and an hour, or outside a tokio runtime.
     pub fn open(self) -> Result<Service, Error> {
-        let ServiceBuilder { node, origins, long_poll } = self;
+        let ServiceBuilder { node, origins, insecure, long_poll } = self;
         tokio::runtime::Handle::try_current()
             .map_err(|error| Error::new(ErrorKind::Config, error.to_string()))?;
         if !(Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&long_poll) {
@@ -80,6 +88,7 @@ impl ServiceBuilder {
             queues: Queues::start(&node, long_poll),
             keys: Arc::default(),
             public: Arc::default(),
+            insecure,
             traffic,
             node,
         })))
@@ -89,7 +98,7 @@ impl ServiceBuilder {
 impl Service {
     /// Prepares a service for the channels in the data directory of `node`.
     pub fn builder(node: &Node) -> ServiceBuilder {
-        ServiceBuilder { node: node.clone(), origins: Vec::new(), long_poll: LONG_POLL }
+        ServiceBuilder { node: node.clone(), origins: Vec::new(), insecure: false, long_poll: LONG_POLL }
     }
 
     /// Ends long polls and event streams, also later ones, so that a server can stop gracefully. Their clients connect again.
@@ -113,7 +122,7 @@ impl Service {
     }
 
     /// Lets anybody read the streams of the channels that match these patterns, and lets caches share the responses. `docs/caches.md`
-    /// has the rules.
+    /// has the rules. All other requests then need a token, also those of the node's own user, since a cache may run as that user.
     ///
     /// A later call replaces the patterns. Readers without the right then get no more records, but caches keep theirs for a minute.
     ///
@@ -128,8 +137,12 @@ impl Service {
         server.serve_monitor(self.0.monitor.clone());
     }
 
-    pub(crate) fn is_open_to_all(&self) -> bool {
-        self.0.node.rights(None).is_some() && self.0.keys.is_empty()
+    pub(crate) fn has_tokens(&self) -> bool {
+        self.0.node.rights(None).is_none() || !self.0.keys.is_empty()
+    }
+
+    pub(crate) fn has_public(&self) -> bool {
+        !self.0.public.is_empty()
     }
 
     pub(crate) fn queues(&self) -> &Queues {
@@ -156,7 +169,10 @@ where
     /// # Cancel safety
     /// If the future is dropped, a write is stored whole or not at all.
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (request, body) = request.into_parts();
+        let (mut request, body) = request.into_parts();
+        if self.0.insecure {
+            request.extensions.insert(User::Welcome);
+        }
         let body = body.map_err(|error| Refusal::invalid(format!("the body cannot be read: {error}")));
         Box::pin(Arc::clone(&self.0).respond(request, body.boxed_unsync()))
     }
@@ -166,6 +182,7 @@ where
 struct Routes {
     node: Node,
     origins: Origins,
+    insecure: bool,
     keys: Arc<Keys>,
     public: Arc<Public>,
     traffic: Traffic,
@@ -240,7 +257,7 @@ impl Routes {
         if path.strip_prefix("/v1/").is_some_and(|route| route.contains('/')) {
             self.streams.check_in_service()?;
         }
-        let client = Client::of(request, &self.node, &self.origins, &self.keys);
+        let client = Client::of(request, &self.node, &self.origins, &self.keys, &self.public);
         let admit = || match request.extensions.get::<Crowded>() {
             Some(_) if request.method != Method::HEAD => {
                 Err(Refusal::unavailable("the node has too many readers; try again"))

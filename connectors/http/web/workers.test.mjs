@@ -91,7 +91,8 @@ test("the reader of the manual follows a public channel through Varnish", async 
   const stream = `http://${hosts[4437]}/v1/stream/scores/final`;
   const reading = run("node example.mjs | tee seen");
   await run("until grep -q home seen; do sleep 0.1; done");
-  const headers = { "content-type": "application/json", "stream-closed": "true" };
+  const authorization = `Bearer ${(await run("cat token")).trim()}`;
+  const headers = { authorization, "content-type": "application/json", "stream-closed": "true" };
   await fetch(stream, { method: "POST", headers, body: '{"home":2,"away":0}' });
   expect(lines(await reading)).toEqual(["{ home: 1, away: 0 }", "{ home: 2, away: 0 }"]);
 });

@@ -28,7 +28,9 @@ impl Site {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
         runtime.expect("a runtime").block_on(async {
             let node = Node::builder().in_memory().start().await.expect("a node");
-            if let Ok(service) = Service::builder(&node).allow_origin(origin).long_poll(WAIT).open() {
+            if let Ok(service) =
+                Service::builder(&node).insecure(true).allow_origin(origin).long_poll(WAIT).open()
+            {
                 check(&Site { node: node.clone(), service }).await;
             }
             node.shutdown(Duration::from_secs(60)).await.expect("a clean shutdown");

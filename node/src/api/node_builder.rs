@@ -15,6 +15,7 @@ use crate::core::config::Limits;
 use crate::core::defaults;
 use crate::core::tokens::Tokens;
 use crate::driver::node_runtime::Settings;
+use crate::driver::token_file::TokenFile;
 use crate::driver::{Keepalive, NodeRuntime, Runtime, TlsMode};
 use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
@@ -47,6 +48,7 @@ use crate::target::Remote;
 pub struct NodeBuilder<Rt> {
     settings: Settings,
     tokens: Tokens,
+    token_file: Option<PathBuf>,
     defaults: Vec<(String, netchan_proto::Settings)>,
     seeds: Vec<Result<Remote, Error>>,
     advertised: Option<Result<Remote, Error>>,
@@ -64,7 +66,8 @@ impl<Rt> Default for NodeBuilder<Rt> {
     fn default() -> NodeBuilder<Rt> {
         NodeBuilder {
             settings: Settings::default(),
-            tokens: Tokens::new(),
+            tokens: Tokens::default(),
+            token_file: None,
             defaults: Vec::new(),
             seeds: Vec::new(),
             advertised: None,
@@ -133,9 +136,11 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     }
 
     /// Accepts connections of other nodes on `HOST:PORT`, while this node holds the data directory. Any
-    /// address but loopback needs a [`token`](Self::token) or [`insecure`](Self::insecure). To listen while
-    /// another program holds the directory, call [`Node::hold`]. A node without a data directory can listen only as a
-    /// [member](Self::join), and has no channels.
+    /// address but loopback needs a [`token`](Self::token) or [`insecure`](Self::insecure). Without either, the port
+    /// serves only this program's user and root.
+    ///
+    /// To listen while another program holds the directory, call [`Node::hold`]. A node without a data directory can
+    /// listen only as a [member](Self::join), and has no channels.
     pub fn listen(mut self, address: impl Into<String>) -> NodeBuilder<Rt> {
         (self.settings.listen, self.settings.must_listen) = (Some(address.into()), true);
         self
@@ -185,6 +190,16 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Takes the [`token`](Self::token) from a file, as `netchan token --file` writes it. Further tokens in the file have all
+    /// permissions too, so that one can replace another without a gap.
+    ///
+    /// The node notices a change of the file within about two seconds, and closes the connections whose token is gone. Deleting or emptying
+    /// the file revokes its tokens. If another node refuses a token, this one tries all that the file has then.
+    pub fn token_file(mut self, path: impl Into<PathBuf>) -> NodeBuilder<Rt> {
+        self.token_file = Some(path.into());
+        self
+    }
+
     /// Adds a token with limited permissions. The main [`token`](Self::token) gives all permissions, and so
     /// do connections of the same user's programs on this machine. A request beyond the permissions fails
     /// with [`ErrorKind::Permission`]. A node has at most 15 such tokens. Several
@@ -231,8 +246,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// Allows listening on any address without a token: every peer that can reach it may read, publish and
-    /// delete.
+    /// Opens the port of a node without a token to other users, and allows any address for it: every peer that can reach
+    /// it may read, publish and delete.
     pub fn insecure(mut self, insecure: bool) -> NodeBuilder<Rt> {
         self.settings.insecure = insecure;
         self
@@ -457,7 +472,16 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             netchan_store::check_limits(&settings.node.created)?;
             settings.defaults = defaults::check(self.defaults, &settings.node.created)?;
             settings.node.limits.check()?;
-            settings.tokens = self.tokens.check()?;
+            let (token_file, tokens) = match self.token_file {
+                Some(path) => {
+                    Rt::check()?;
+                    let (file, tokens) =
+                        Rt::spawn_blocking(move || TokenFile::open(path, self.tokens)).await??;
+                    (Some(file), tokens)
+                }
+                None => (None, self.tokens),
+            };
+            settings.tokens = tokens.check()?;
             settings.joining.seeds = self.seeds.into_iter().collect::<Result<_, _>>()?;
             if let Some(address) = self.advertised.transpose()?.filter(|_| settings.joining.is_member) {
                 Rt::check()?;
@@ -465,7 +489,11 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
                     |error| Error::new(ErrorKind::Config, format!("cannot advertise {address}: {error}"));
                 settings.joining.advertised = Rt::resolve(address.clone()).await.map_err(unknown)?;
             }
-            Ok(Node(NodeRuntime::start(settings).await?))
+            let runtime = NodeRuntime::start(settings).await?;
+            if let Some(file) = token_file {
+                runtime.follow_token_file(file);
+            }
+            Ok(Node(runtime))
         })
     }
 }

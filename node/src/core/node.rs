@@ -16,7 +16,7 @@ use netchan_proto::wire::{
     ReadersReply,
 };
 use netchan_proto::{
-    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Settings,
+    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Rights, Roles, Settings,
     Timestamp, Token,
 };
 use netchan_store::bucket::{BucketMode, BucketRole, Replica};
@@ -194,7 +194,7 @@ impl NodeCore {
     }
 
     /// Replaces the tokens that it accepts. Connections whose token is gone, or has other rights now, are closed: those peers
-    /// connect again, if they may.
+    /// connect again, if they may. If no token is left, no peer may.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if the tokens are invalid. Those from before remain.
@@ -203,7 +203,17 @@ impl NodeCore {
         Ok(())
     }
 
-    pub(crate) fn replace_tokens(&self, tokens: AcceptedTokens) {
+    /// A token that nobody has.
+    pub(crate) fn unknown_token(&self) -> Vec<u8> {
+        [self.nonce(), self.nonce()].concat()
+    }
+
+    pub(crate) fn replace_tokens(&self, mut tokens: AcceptedTokens) {
+        // Revoking the last token must not open the node, so it goes on asking for one that nobody has.
+        if tokens.is_empty() && !self.tokens().get().0.is_empty() {
+            let unknown = Token::new(self.unknown_token());
+            tokens.granted = unknown.into_iter().map(|token| (token, Rights::default())).collect();
+        }
         if let Some(cluster) = self.cluster() {
             cluster.with(|members, _| members.set_tokens(tokens.main.as_ref(), tokens.with_all_rights()));
         }

@@ -46,7 +46,7 @@ impl UnwindSafe for Renewal {}
 impl RefUnwindSafe for Renewal {}
 
 impl Tokens {
-    /// No tokens: peers need none.
+    /// No tokens. A node that starts so serves only its own user, and one that has had tokens serves no peer.
     pub fn new() -> Tokens {
         Tokens::default()
     }

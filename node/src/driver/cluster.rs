@@ -24,6 +24,7 @@ use crate::core::node::NodeCore;
 use crate::driver::carry::carry;
 use crate::driver::lan::{Lan, with_scopes};
 use crate::driver::node_runtime::repeat;
+use crate::driver::own_user::OwnUser;
 use crate::driver::waiting::{pause, within};
 use crate::driver::{Datagrams, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
@@ -159,7 +160,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         before.iter().for_each(|before| cluster.take_over(before));
         node.set_cluster(cluster.clone());
 
-        self.spawn(exchange(Arc::downgrade(self), cluster.clone(), socket, self.runtime().timer()));
+        let own_user = self.own_user_of_datagrams(socket.address);
+        self.spawn(exchange(Arc::downgrade(self), cluster.clone(), socket, own_user, self.runtime().timer()));
         self.spawn_until_shutdown(find_seeds(Arc::downgrade(self), Some(cluster.clone())));
         self.spawn_until_shutdown(warn_if_alone(
             Arc::downgrade(self),
@@ -346,6 +348,7 @@ async fn exchange<Rt: Runtime>(
     node: Weak<NodeRuntime<Rt>>,
     cluster: Cluster,
     socket: Arc<Datagrams>,
+    mut own_user: Option<OwnUser>,
     mut timer: impl Timer,
 ) {
     // A longer datagram is cut, and so not authentic.
@@ -356,7 +359,14 @@ async fn exchange<Rt: Runtime>(
         // The node may be a member again under another id, with the same socket.
         while turns < TURNS && !cluster.has_left() {
             match (socket.receive)(&mut buffer, cx) {
-                Poll::Ready(Ok((len, from))) => cluster.received(from, &buffer[..len]),
+                Poll::Ready(Ok((len, from))) => {
+                    match own_user.as_mut().map(|own_user| own_user.check(from)) {
+                        Some(Err(why)) => {
+                            tracing::debug!(%from, %why, "dropped a datagram: the node has no token")
+                        }
+                        _ => cluster.received(from, &buffer[..len]),
+                    }
+                }
                 Poll::Ready(Err(error)) if crate::os::concerns_one_datagram(&error) => {}
                 // Tried again at the next deadline, which is near.
                 Poll::Ready(Err(error)) => {

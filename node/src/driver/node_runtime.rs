@@ -4,6 +4,7 @@
 //! once it does, or on request, and connections are then [passed on](relay). [`listening`] has the listeners, [`bucket`] the roles
 //! of a node with a bucket, [`memory`] the store of a node without a disk, and [`shutdown`] the order in which a node stops.
 
+mod admission;
 mod bucket;
 mod directory;
 mod given_listener;
@@ -21,7 +22,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
+use netchan_proto::limits::HANDSHAKE_TIMEOUT;
 use netchan_proto::{Compression, Instant, Pattern, Side};
 use netchan_store::bucket::BucketOptions;
 use netchan_store::{Standby, Store, StoreOptions};
@@ -30,7 +31,6 @@ use self::given_listener::GivenListener;
 pub(super) use self::repeat::repeat;
 use self::shutdown::{Shutdown, Stage};
 use crate::client::locate;
-use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
 use crate::core::custody::Role;
 use crate::core::defaults::Defaults;
@@ -45,9 +45,10 @@ use crate::driver::spare_buffers::SpareBuffers;
 use crate::driver::stream_driver::StreamDriver;
 use crate::driver::tasks::Tasks;
 use crate::driver::tls::{Security, Tls, TlsSettings, TlsStream};
+use crate::driver::token_file::TokenFile;
 use crate::driver::vanished::PeerWatch;
 use crate::driver::waiting::{pause, within};
-use crate::driver::{Accepted, Connected, Connector, Datagrams, Keepalive, Runtime, Timer, direct_send};
+use crate::driver::{Connected, Connector, Datagrams, Keepalive, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
 use crate::server::Served;
@@ -160,6 +161,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Has a store once this program holds the data directory.
     node: RwLock<NodeCore>,
     pub(super) tokens: Arc<CurrentTokens>,
+    pub(super) token_file: Mutex<Option<TokenFile>>,
     /// Says whether this program holds, borrows, awaits or returns the data directory.
     pub(crate) directory: Arc<Directory>,
     /// The failure to close the store of a directory that it has returned, which the shutdown reports.
@@ -225,6 +227,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 settings.all_defaults(),
             )?),
             tokens,
+            token_file: Mutex::default(),
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
             directory: Arc::new(Directory::new(settings.in_memory)),
             settings,
@@ -374,45 +377,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         drop(before);
     }
 
-    /// Serves an accepted connection if the limits permit; otherwise sends the reason and closes it.
-    fn serve_accepted(self: &Arc<Self>, Accepted { stream, address }: Accepted<Rt::Stream>, trusted: bool) {
-        let node = self.node();
-        let peer = address.map_or_else(|| "this machine".to_owned(), |at| at.to_string());
-        let served = || Served::new(&node, Side::Listener, trusted, self.now()).called_from(&*peer);
-        let stream = match self.tls.accepting() {
-            _ if trusted => TlsStream::new(stream, Security::Plain),
-            Ok(accepting) => TlsStream::new(stream, Security::Undecided(accepting, self.caller(address))),
-            // The key was read before listening.
-            Err(_) => return,
-        };
-        let is_passed_on = !trusted
-            && self.settings.data_dir.is_some()
-            && (self.directory.custody(|custody| custody.is_returning()) || !node.has_directory());
-        match node.budget().admit(address.map(|at| at.ip().to_canonical()), trusted) {
-            Ok(permit) if is_passed_on => self.pass_on(stream, address, permit),
-            Ok(permit) => {
-                let driver = StreamDriver::<Rt>::new(stream, self.runtime.timer());
-                self.spawn_served(address, direct_send::serve(served().with_permit(permit), driver));
-            }
-            Err(why) => {
-                let counters = node.stats().accepts();
-                match why {
-                    Rejected::Full => counters.turned_away_full.add(1),
-                    Rejected::Address => counters.turned_away_address.add(1),
-                }
-                tracing::warn!(peer, %why, "a connection was turned away");
-                let told = Arc::clone(&self.turned_away);
-                if Arc::strong_count(&told) <= MAX_REJECTIONS + 1 {
-                    let served = self.driven(served().rejected(why), stream);
-                    self.spawn(async move {
-                        served.await;
-                        drop(told);
-                    });
-                }
-            }
-        }
-    }
-
     /// Runs the task of an accepted connection until it ends, or until the peer's machine has vanished.
     pub(super) fn spawn_served(
         self: &Arc<Self>,
@@ -422,7 +386,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Some(peer) = peer else { return self.spawn(served) };
         let (served, is_first) = self.peers.watch(peer, served);
         self.spawn(served);
-        if is_first && Rt::HAS_TCP_TABLES {
+        if is_first && Rt::USES_SYSTEM_SOCKETS && cfg!(target_os = "linux") {
             self.check_peers();
         }
     }

@@ -321,9 +321,9 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
         0
     }
 
-    /// True if the system lists this runtime's connections in `/proc`. A simulation has connections of its own.
+    /// True if the system's tables list this runtime's sockets. A simulation has connections of its own.
     #[doc(hidden)]
-    const HAS_TCP_TABLES: bool = cfg!(target_os = "linux");
+    const USES_SYSTEM_SOCKETS: bool = true;
 
     /// Opens a data directory. A simulation has disks of its own.
     #[doc(hidden)]

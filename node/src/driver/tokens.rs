@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use super::tls::Caller;
 use super::{NodeRuntime, Runtime};
-use crate::core::config::{is_reachable, may_listen};
+use crate::core::config::is_reachable;
 use crate::core::tokens::{AcceptedTokens, Tokens};
 use crate::error::{Error, ErrorKind};
+use crate::wake::lock;
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Whether this node has a token for other nodes.
@@ -32,12 +33,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// See [`Node::set_tokens`](crate::Node::set_tokens).
     pub(crate) fn set_tokens(&self, tokens: Tokens) -> Result<(), Error> {
+        let mut token_file = lock(&self.token_file);
+        self.replace_tokens(tokens)?;
+        // Its next change would bring back the grants from the start.
+        *token_file = None;
+        Ok(())
+    }
+
+    pub(super) fn replace_tokens(&self, tokens: Tokens) -> Result<(), Error> {
         let tokens = tokens.check()?;
-        if let Some(address) = self.local_addr() {
-            may_listen(address, self.knows_its_peers(&tokens), self.settings.insecure)?;
-            if is_reachable(address) {
-                tokens.refuse_weak(Some(&self.tokens.get().0))?;
-            }
+        if self.local_addr().is_some_and(is_reachable) {
+            tokens.refuse_weak(Some(&self.tokens.get().0))?;
         }
         if tokens.main.is_none() && self.has_public_member() {
             let what = "the members of a cluster encrypt what they say with the main token: a node that other machines can \

@@ -2,6 +2,7 @@
 
 #[cfg(unix)]
 pub(crate) mod unix;
+pub(crate) mod users;
 #[cfg(windows)]
 pub(crate) mod windows;
 

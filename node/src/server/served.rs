@@ -25,7 +25,7 @@ use super::shared::{Shared, Step};
 use super::watch_stream::WatchStream;
 use super::work_stream::WorkStream;
 use super::{log, lookups, requests};
-use crate::core::budget::{ConnectionPermit, Rejected, TOO_MANY_HANDSHAKES};
+use crate::core::budget::{ConnectionPermit, TOO_MANY_HANDSHAKES};
 use crate::core::node::NodeCore;
 use crate::core::tally::Counted;
 use crate::job::Job;
@@ -152,8 +152,8 @@ impl Served {
     }
 
     /// Tells the peer why its connection is rejected, and does nothing else.
-    pub(crate) fn rejected(mut self, why: Rejected) -> Served {
-        let error = self.shared.connection.close_with(ErrorCode::CALM, &why.to_string());
+    pub(crate) fn rejected(mut self, code: ErrorCode, why: &str) -> Served {
+        let error = self.shared.connection.close_with(code, why);
         let last_words_until = self.shared.now.plus(CLOSE_TIMEOUT);
         self.ended = Some(Ended { why: error.into(), last_words_until });
         self

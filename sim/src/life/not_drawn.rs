@@ -32,7 +32,7 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     NotDrawn {
         what: "rights",
         why: "They only refuse requests, and the oracle expects each role to get through.",
-        options: &[("NodeBuilder", &["grant", "grant_on", "tokens"])],
+        options: &[("NodeBuilder", &["grant", "grant_on", "tokens", "token_file"])],
     },
     NotDrawn {
         what: "multicast DNS, host names and sockets of the operating system",

@@ -81,7 +81,7 @@ impl Runtime for Sim {
     type TaskHandle = Task;
 
     const WRITES_ON_ANY_THREAD: bool = true;
-    const HAS_TCP_TABLES: bool = false;
+    const USES_SYSTEM_SOCKETS: bool = false;
 
     fn new() -> Sim {
         Sim { began: now() }

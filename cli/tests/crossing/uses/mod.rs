@@ -12,6 +12,7 @@ mod jobs;
 mod mishaps;
 mod nodes;
 mod reading;
+mod strangers;
 mod writing;
 
 use crate::world::{Outcome, World};
@@ -37,6 +38,7 @@ pub(crate) fn all() -> Vec<Use> {
         jobs::USES,
         administration::USES,
         nodes::USES,
+        strangers::USES,
         mishaps::USES,
         http::USES,
     ]

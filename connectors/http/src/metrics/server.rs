@@ -11,18 +11,20 @@ use std::time::Duration;
 use hyper::header::ALLOW;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Method, Request, StatusCode};
+use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use netchan::{ChannelName, Error, Node};
+use netchan::{ChannelName, Error, Node, Permissions};
 use percent_encoding::percent_decode_str;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::SetOnce;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::monitor::{Monitor, health, ready};
+use crate::access::bearer;
 use crate::listen;
 use crate::response::{Response, WithHeaders, plain};
 use crate::stall::WriteTimeout;
+use crate::users::{User, Users};
 
 /// Connections at once.
 const MAX_CONNECTIONS: usize = 64;
@@ -35,8 +37,11 @@ const REQUEST_TIMEOUT: Duration = netchan_proto::limits::PEER_TIMEOUT;
 /// How long an answer may take to begin. Sending it may take any time while the client reads.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A port for monitoring alone: `/metrics`, `/healthz`, `/ready` and `/channels/NAME`. It asks for no token, and never serves records.
-/// It stops when it is dropped.
+/// A port for monitoring alone: `/metrics`, `/healthz`, `/ready` and `/channels/NAME`. It never serves records, and stops when
+/// it is dropped.
+///
+/// The probes answer everybody. The other two name channels, so they serve this program's user, root, and holders of a token with the
+/// rights `read` and `status`.
 #[derive(Debug)]
 pub struct MetricsServer {
     address: SocketAddr,
@@ -45,7 +50,7 @@ pub struct MetricsServer {
 }
 
 impl MetricsServer {
-    /// Listens on `ADDRESS:PORT`, and answers `/healthz` from now on.
+    /// Listens on `ADDRESS:PORT`, and answers `/healthz` from now on. With `insecure`, it serves everybody.
     ///
     /// # Errors
     /// [`Denied`](netchan::ErrorKind::Denied) for an address beyond loopback without `insecure`; [`Io`](netchan::ErrorKind::Io) if it is
@@ -54,11 +59,13 @@ impl MetricsServer {
     /// # Cancel safety
     /// Cancel safe.
     pub async fn bind(address: &str, insecure: bool) -> Result<MetricsServer, Error> {
-        let danger = (!insecure).then_some("metrics have the names of channels and need no token");
-        let ((listener, address), served) = (listen::bind("metrics", address, danger).await?, Arc::default());
+        let danger = (!insecure).then_some("metrics have the names of channels");
+        let (listener, address) = listen::bind("metrics", address, danger).await?;
+        let served = Arc::default();
         Ok(MetricsServer {
             address,
-            task: tokio::spawn(accept(listener, Arc::clone(&served))).abort_handle(),
+            task: tokio::spawn(accept(listener, Users::new(address, insecure), Arc::clone(&served)))
+                .abort_handle(),
             served,
         })
     }
@@ -87,12 +94,12 @@ impl Drop for MetricsServer {
     }
 }
 
-async fn accept(listener: TcpListener, served: Arc<SetOnce<Monitor>>) {
+async fn accept(listener: TcpListener, mut users: Users, served: Arc<SetOnce<Monitor>>) {
     let mut connections = JoinSet::new();
     let mut oldest_first: VecDeque<AbortHandle> = VecDeque::new();
     loop {
-        let stream = tokio::select! {
-            stream = listen::accept(&listener) => stream,
+        let (stream, peer) = tokio::select! {
+            accepted = listen::accept(&listener) => accepted,
             Some(_) = connections.join_next() => continue,
         };
         oldest_first.retain(|connection| !connection.is_finished());
@@ -102,13 +109,14 @@ async fn accept(listener: TcpListener, served: Arc<SetOnce<Monitor>>) {
             tracing::warn!("{MAX_CONNECTIONS} connections for metrics are open: closing the oldest");
             oldest.abort();
         }
-        oldest_first.push_back(connections.spawn(connection(stream, Arc::clone(&served))));
+        let user = users.of(peer, false);
+        oldest_first.push_back(connections.spawn(connection(stream, user, Arc::clone(&served))));
     }
 }
 
-async fn connection(stream: TcpStream, served: Arc<SetOnce<Monitor>>) {
+async fn connection(stream: TcpStream, user: User, served: Arc<SetOnce<Monitor>>) {
     let service = service_fn(move |request| {
-        tokio::time::timeout(ANSWER_TIMEOUT, respond(request, Arc::clone(&served)))
+        tokio::time::timeout(ANSWER_TIMEOUT, respond(request, user.clone(), Arc::clone(&served)))
     });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -124,9 +132,10 @@ async fn connection(stream: TcpStream, served: Arc<SetOnce<Monitor>>) {
 }
 
 /// The response to a request, whose body is never read.
-async fn respond<B>(request: Request<B>, served: Arc<SetOnce<Monitor>>) -> Response {
+async fn respond<B>(request: Request<B>, user: User, served: Arc<SetOnce<Monitor>>) -> Response {
     let is_read = matches!(request.method(), &Method::GET | &Method::HEAD);
     let node = served.get().map(|monitor| &monitor.node);
+    let headers = request.headers();
     match &*percent_decode_str(request.uri().path()).decode_utf8_lossy() {
         "/metrics" | "/healthz" | "/ready" | "/" if !is_read => {
             plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported\n")
@@ -134,13 +143,39 @@ async fn respond<B>(request: Request<B>, served: Arc<SetOnce<Monitor>>) -> Respo
         }
         "/healthz" => health(),
         "/ready" => ready(node, node.and_then(Node::local_addr).is_some()).await,
-        "/metrics" => served.wait().await.metrics(request.headers()).await,
+        "/metrics" => match monitor_for(&user, headers, &served).await {
+            Ok(monitor) => monitor.metrics(headers).await,
+            Err(refusal) => refusal,
+        },
         "/" => plain(StatusCode::OK, "a netchan node; its metrics are at /metrics\n"),
         path => match path.strip_prefix("/channels/").filter(|_| is_read).map(ChannelName::new) {
-            Some(Ok(name)) => served.wait().await.holders(&name).await,
+            Some(Ok(name)) => match monitor_for(&user, headers, &served).await {
+                Ok(monitor) => monitor.holders(&name).await,
+                Err(refusal) => refusal,
+            },
             Some(Err(error)) => plain(StatusCode::BAD_REQUEST, format!("{error}\n")),
             None => plain(StatusCode::NOT_FOUND, "not found; the metrics are at /metrics\n"),
         },
+    }
+}
+
+/// Waits for the node, and returns its monitor if the client may see the names of all channels.
+async fn monitor_for<'a>(
+    user: &User,
+    headers: &HeaderMap,
+    served: &'a SetOnce<Monitor>,
+) -> Result<&'a Monitor, Response> {
+    let monitor = served.wait().await;
+    let Err(without_token) = user.check() else { return Ok(monitor) };
+    if monitor.node.rights(None).is_some() {
+        return Err(plain(StatusCode::FORBIDDEN, format!("{without_token}\n")));
+    }
+    match monitor.node.rights(bearer(headers)) {
+        Some(rights) if rights.everywhere().has(Permissions::READ.and(Permissions::STATUS)) => Ok(monitor),
+        _ => Err(plain(
+            StatusCode::FORBIDDEN,
+            "another user needs a token with the rights `read` and `status` for all channels, or the node the option `insecure`\n",
+        )),
     }
 }
 

@@ -154,6 +154,7 @@ async fn an_allowed_origin_can_write() {
     ] {
         let mut site = Site::in_memory().await;
         site.service = Service::builder(&site.node)
+            .insecure(true)
             .allow_origin(allowed)
             .allow_origin("http://b.example")
             .open()
@@ -180,4 +181,33 @@ async fn a_node_that_admits_clients_by_certificate_is_not_open_to_all() {
     let peer = Node::builder().start().await.unwrap();
     peer.channels(node.local_addr().unwrap().to_string()).await.unwrap_err();
     assert_eq!(node.rights(None), None);
+}
+
+/// NC-ADM-070
+#[tokio::test]
+async fn a_service_in_a_server_that_shows_no_user_needs_a_token() {
+    let mut site = Site::in_memory().await;
+    site.send("a", &["secret"]).await;
+    site.service = Service::builder(&site.node).open().unwrap();
+    for line in ["GET a", "DELETE a", "GET /v1/node", "GET /metrics"] {
+        let refusal = site.call(line, &[], "").await.is(403).text().await;
+        assert!(refusal.contains("token") && refusal.contains("insecure"), "{line}: {refusal}");
+    }
+    site.get("/healthz").await.is(200);
+    grant(&site, "read", "");
+    site.call("GET a", &[BEARER], "").await.is(200);
+}
+
+/// NC-HTP-070
+#[tokio::test]
+async fn public_channels_open_nothing_else_to_a_cache_of_the_same_user() {
+    let site = Site::new().await;
+    for name in ["scores/final", "private"] {
+        site.send(name, &["1"]).await;
+    }
+    site.service.set_public(["scores/**"]).unwrap();
+    site.call("GET scores/final", &[], "").await.is(200);
+    for line in ["GET private", "DELETE scores/final", "POST scores/final", "GET /v1/node", "GET /metrics"] {
+        site.call(line, &[], "").await.is(401);
+    }
 }

@@ -48,12 +48,12 @@ impl Site {
     /// A node whose service is called directly. Paused time would run on while a socket or a disk is busy.
     pub(crate) async fn in_memory() -> Site {
         let node = Node::builder().in_memory().start().await.unwrap();
-        Site { service: Service::builder(&node).open().unwrap(), node, disk: None }
+        Site { service: Service::builder(&node).insecure(true).open().unwrap(), node, disk: None }
     }
 
     /// Makes the service of [`in_memory`](Self::in_memory) forget what it has not stored.
     pub(crate) fn replace_service(&mut self) {
-        self.service = Service::builder(&self.node).open().unwrap();
+        self.service = Service::builder(&self.node).insecure(true).open().unwrap();
     }
 
     /// Starts another server for the service.

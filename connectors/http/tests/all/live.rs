@@ -51,7 +51,7 @@ async fn a_long_poll_waits_for_a_matching_record_or_its_time() {
     };
     assert_eq!(poll(&site, "").await, (200, 1));
     assert_eq!(poll(&site, "offset==0").await, (204, 20));
-    site.service = Service::builder(&site.node).long_poll(5 * SECOND).open().unwrap();
+    site.service = Service::builder(&site.node).insecure(true).long_poll(5 * SECOND).open().unwrap();
     assert_eq!(poll(&site, "offset==0").await, (204, 5));
 }
 

@@ -14,7 +14,7 @@ use crate::server::gateway::Gateway;
 
 impl<Rt: Runtime> Node<Rt> {
     /// Returns the rights that this node gives a client with this token now, or `None` if it refuses the client. A node without
-    /// tokens gives all rights to everybody, unless it [requires certificates](crate::NodeBuilder::tls_authorities).
+    /// tokens gives all rights to any client that you ask about, unless it [requires certificates](crate::NodeBuilder::tls_authorities).
     /// Tokens are compared in constant time.
     pub fn rights(&self, token: Option<&[u8]>) -> Option<Rights> {
         let (tokens, _) = self.0.node().tokens().get();

@@ -49,7 +49,7 @@ impl AcceptStats {
             (Some(ErrorCode::TIMEOUT), _, true) => &self.silent,
             (Some(_), _, true) => &self.at_fault,
             // A peer without a token ends the connection itself.
-            (Some(ErrorCode::AUTH_FAILED | ErrorCode::DENIED), ..)
+            (Some(ErrorCode::AUTH_FAILED | ErrorCode::AUTH_REQUIRED | ErrorCode::DENIED), ..)
             | (_, Some(ErrorCode::AUTH_REQUIRED), _) => &self.denied,
             (Some(ErrorCode::TIMEOUT), ..) => &self.late,
             // Its permit was revoked.

@@ -258,6 +258,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             (Arc::clone(&self.spare_port), address)
         });
         let open = is_spare.then(|| self.spare_port.listeners.add());
+        let mut own_user = if trusted { None } else { self.own_user_of_connections() };
         let tasks = if trusted { &self.socket_task } else { &self.tasks };
         tasks.add_listener(Rt::spawn(Box::pin(async move {
             loop {
@@ -269,7 +270,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 let accepted = match accepted.await {
                     Ok(accepted) => accepted,
                     Err(address) => {
-                        drop((accepting, listener, open));
+                        drop((accepting, listener, open, own_user));
                         // They come back through the program that has the port now, whose tokens and limits then apply.
                         runtime.upgrade().inspect(|runtime| runtime.peers.end_all());
                         return retry(runtime, move |runtime| runtime.listen_again(address)).await;
@@ -277,7 +278,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 };
                 let Some(runtime) = runtime.upgrade() else { return };
                 match accepted {
-                    Ok(accepted) => runtime.serve_accepted(accepted, trusted),
+                    Ok(accepted) => runtime.serve_accepted(accepted, trusted, own_user.as_mut()),
                     Err(error) => {
                         runtime.node().stats().accepts().accepts_failed.add(1);
                         tracing::warn!(%error, "accepting a connection failed");

@@ -14,6 +14,7 @@ pub use self::producer::{Checkpoint, LogProducer, NoteWrite, store_notes};
 pub use self::reader::{DiskRead, LogReader, Next, Scanned};
 use crate::core::node::NodeCore;
 use crate::error::Error;
+pub use crate::os::users::{PeerUsers, Stranger, refusal_of_stranger};
 
 /// A node that served its own logs when this was made.
 #[derive(Clone, Debug)]
