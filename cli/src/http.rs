@@ -96,12 +96,12 @@ impl HttpPort {
         Ok(())
     }
 
-    pub(crate) fn reload(&self, args: &Http, status: Status) {
+    pub(crate) fn reload(&self, cause: &str, args: &Http, status: Status) {
         if let Some(Err(error)) = self.service.as_ref().map(|service| read_keys(args, service)) {
-            status.warn(format_args!("SIGHUP: the keys from before remain valid: {error:#}"));
+            status.warn(format_args!("{cause}: the keys from before remain valid: {error:#}"));
         }
         if let Some(Err(error)) = self.server.as_ref().map(Server::reload_certificate) {
-            status.warn(format_args!("SIGHUP: the certificate of --http remains as before: {error}"));
+            status.warn(format_args!("{cause}: the certificate of --http remains as before: {error}"));
         }
     }
 

@@ -1,5 +1,6 @@
 //! `netchan serve`: a node for this machine's channels, which runs until it is stopped.
 
+mod reloads;
 mod roles;
 
 use std::net::ToSocketAddrs;
@@ -16,6 +17,7 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::reloads::{Reloads, reload_files};
 use crate::args;
 use crate::commands::bucket::linked;
 use crate::commands::retention::retention;
@@ -25,8 +27,7 @@ use crate::http::{HttpPort, MetricsPort};
 use crate::open_nodes;
 use crate::output::closed;
 use crate::settings::node;
-use crate::settings::reload::{reload, reload_certificates};
-use crate::stop::{Hangup, Stop, stop_at_end_of_input};
+use crate::stop::{Stop, stop_at_end_of_input};
 use crate::terminal::status::{Status, fail};
 use crate::terminal::stdout::print;
 
@@ -60,7 +61,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if args.supervised {
         stop_at_end_of_input()?;
     }
-    let mut hangup = Hangup::listen(true)?;
+    let mut reloads = Reloads::listen(&args)?;
     let metrics = MetricsPort::bind(&args.listen).await?;
     let mut http = HttpPort::bind(&args.http, &args.listen).await?;
     let dir = args.home.data_dir()?;
@@ -101,7 +102,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
                 never = &mut watch => match never {},
-                () = hangup.wait() => reload_files(&args, &node, &http, status),
+                cause = reloads.wait() => reload_files(cause, &args, &node, &http, status),
                 _ = stop.wait() => {
                     http.shutdown(SHUTDOWN).await;
                     node.shutdown(SHUTDOWN).await?;
@@ -117,7 +118,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             biased;
             error = &mut roles => break Err(error),
             error = &mut replaced => break Err(error),
-            () = hangup.wait() => reload_files(&args, &node, &http, status),
+            cause = reloads.wait() => reload_files(cause, &args, &node, &http, status),
             _ = stop.wait() => break Ok(()),
         }
     };
@@ -258,20 +259,6 @@ async fn mention_unlimited(node: Node, status: Status) {
                 info.name
             ));
         }
-    }
-}
-
-/// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
-fn reload_files(args: &args::Serve, node: &Node, http: &HttpPort, status: Status) {
-    http.reload(&args.http, status);
-    if reload_certificates(node, &args.home, status) {
-        status.tell("SIGHUP: the certificates were read again; new connections use them");
-    }
-    match reload(node, &args.home, |warning| status.warn(warning)) {
-        Ok(()) => {
-            status.tell("SIGHUP: the tokens were read again; connections whose token is gone are closed")
-        }
-        Err(error) => status.warn(format_args!("SIGHUP: the tokens from before remain valid: {error:#}")),
     }
 }
 

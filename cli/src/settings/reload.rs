@@ -1,17 +1,16 @@
 //! Gives a running node its tokens and certificates again, from the grants and the files as they are now.
 
+use std::future::pending;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Result;
 use netchan::Node;
+use netchan::files::FileWatch;
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use super::{Settled, settle, tokens};
 use crate::args::{Command, Grant, Home};
 use crate::terminal::status::Status;
-
-/// How often a sender looks whether the files have changed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The grants of this command now, and its configuration file.
 fn grants() -> Result<(Vec<Grant>, Option<PathBuf>)> {
@@ -31,8 +30,7 @@ fn grants() -> Result<(Vec<Grant>, Option<PathBuf>)> {
 /// # Errors
 /// One is invalid. The tokens from before remain then.
 pub(crate) fn reload(node: &Node, home: &Home, warn: impl Fn(String)) -> Result<()> {
-    let grants = tokens::without_ended(home, grants()?.0, warn);
-    Ok(node.set_tokens(tokens::accepted(home, &grants)?)?)
+    Ok(node.set_tokens(tokens::current(home, grants()?.0, warn)?)?)
 }
 
 fn certificate_files(home: &Home) -> impl Iterator<Item = &PathBuf> {
@@ -53,34 +51,65 @@ fn is_pipe(file: &Path) -> bool {
     file.exists() && !file.is_file()
 }
 
-/// Reloads whenever one of the files changes. Nobody sends SIGHUP to a sender, which is the node while `serve` is down.
-pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
-    // A short command does not get here.
-    tokio::time::sleep(CHECK_INTERVAL).await;
-    let mut files = Vec::new();
-    loop {
+/// Notices that the files with tokens, grants or certificates have changed.
+pub(crate) struct Changes {
+    /// The files that the configuration file cannot change.
+    fixed: Vec<PathBuf>,
+    /// The configuration file, and the files of the grants.
+    configured: Vec<PathBuf>,
+    watch: FileWatch,
+    looks: Interval,
+}
+
+impl Changes {
+    /// Watches the files of `home`, of the grants, and `others`.
+    pub(crate) fn new(home: &Home, others: impl IntoIterator<Item = PathBuf>) -> Changes {
+        let certificates = certificate_files(home).filter(|file| !is_pipe(file));
+        let fixed = certificates.chain(&home.token_file).cloned().chain(others).collect();
+        let mut looks = interval(FileWatch::INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut changes = Changes { fixed, configured: Vec::new(), watch: FileWatch::new(Vec::new()), looks };
+        changes.start_over();
+        changes
+    }
+
+    /// Takes the files as they are now for known. Call it before reading them, so that no later change is missed.
+    pub(crate) fn start_over(&mut self) {
         // While the configuration file is invalid, the same files are watched.
         if let Ok((grants, config)) = grants() {
-            files = grants
-                .into_iter()
-                .map(|grant| grant.file)
-                .chain(home.token_file.clone())
-                .chain(config)
-                .chain(certificate_files(&home).filter(|file| !is_pipe(file)).cloned())
-                .collect();
+            self.configured = grants.into_iter().map(|grant| grant.file).chain(config).collect();
         }
-        if files.is_empty() || files.iter().any(|file| is_pipe(file)) {
-            return;
+        let mut files = [&self.fixed[..], &self.configured].concat();
+        // A reload would wait for the pipe.
+        if files.iter().any(|file| is_pipe(file)) {
+            files.clear();
         }
-        let read = || files.iter().map(|file| tokens::contents(file).ok()).collect::<Vec<_>>();
-        let before = read();
-        // A sender warns of ended grants at its start, and `serve` whenever it is asked to reload.
+        self.watch = FileWatch::new(files);
+    }
+
+    /// Waits for a change. Cancel safe.
+    pub(crate) async fn wait(&mut self) {
+        while !self.watch.is_empty() {
+            self.looks.tick().await;
+            if self.watch.has_changed() {
+                return self.start_over();
+            }
+        }
+        pending().await
+    }
+}
+
+/// Reloads whenever one of the files changes, for a sender, which is the node while `serve` is down.
+pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
+    // A short command does not get here.
+    sleep(FileWatch::INTERVAL).await;
+    let mut changes = Changes::new(&home, []);
+    while !changes.watch.is_empty() {
+        // A sender warns of ended grants at its start, and `serve` at each reload.
         if let Err(error) = reload(&node, &home, |_| {}) {
             status.warn(format_args!("the tokens from before remain valid: {error:#}"));
         }
         reload_certificates(&node, &home, status);
-        while read() == before {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
+        changes.wait().await;
     }
 }

@@ -140,23 +140,42 @@ pub(super) fn of(role: Role, home: &Home, grants: &[Grant]) -> Result<Tokens> {
     Ok(tokens)
 }
 
-/// Leaves out the grants whose files were deleted or emptied, with a warning. If no token would be left, all stay, and fail to be read: the
-/// node would let everybody in.
-pub(crate) fn without_ended(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
-    let is_ended = |grant: &Grant| match grant.file.metadata() {
-        Ok(file) => {
-            file.is_file() && contents(&grant.file).is_ok_and(|contents| parse(&contents) == Ok(Vec::new()))
-        }
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
-    };
-    let (ended, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(is_ended);
-    if left.is_empty() && home.token.is_none() && home.token_file.is_none() {
-        return ended;
+/// The tokens for a node that runs. A file that was deleted or emptied revokes its tokens, with a warning.
+///
+/// # Errors
+/// Another file cannot be read.
+pub(super) fn current(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Result<Tokens> {
+    let grants = in_effect(grants, &warn);
+    if !home.token_file.as_deref().is_some_and(is_revoked) {
+        return accepted(home, &grants);
     }
-    for grant in ended {
+    warn("the node's own token is not in effect: its file is missing or empty".to_owned());
+    // A member of a cluster cannot do without a main token, so it gets one that nobody has.
+    accepted(&Home { token_file: None, token: Some(make()?), ..home.clone() }, &grants)
+}
+
+/// Leaves out the revoked grants of a node that starts. If no token would be left, all stay, and fail to be read: the node would need none.
+pub(crate) fn without_ended(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
+    let has_own = home.token.is_some() || home.token_file.is_some();
+    if !has_own && grants.iter().all(|grant| is_revoked(&grant.file)) {
+        return grants;
+    }
+    in_effect(grants, warn)
+}
+
+fn in_effect(grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
+    let (revoked, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(|grant| is_revoked(&grant.file));
+    for grant in revoked {
         warn(format!("{} is not in effect: the file is missing or empty", describe(&grant)));
     }
     left
+}
+
+fn is_revoked(path: &Path) -> bool {
+    match path.metadata() {
+        Ok(file) => file.is_file() && contents(path).is_ok_and(|contents| parse(&contents) == Ok(Vec::new())),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 /// Names a grant in messages, with its file unless that may be a token that was typed in its place.

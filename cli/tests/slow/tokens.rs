@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::os::unix::fs::symlink;
 
 use crate::program::{TestDir, wait_until};
 
@@ -99,9 +100,9 @@ fn tokens_are_replaced_while_the_node_runs() {
     old.wait_for_stdout(4);
 
     // A file that cannot be used changes nothing.
-    fs::write(dir.path("token"), "").unwrap();
+    fs::write(dir.path("token"), format!("production\n{made}\n")).unwrap();
     node.signal("HUP");
-    assert!(node.wait_for_line("remain valid").contains("is empty"));
+    assert!(node.wait_for_line("remain valid").contains("line 1 is neither"));
     assert!(old.is_running());
 
     // The receiver with the old one is cut off, and says why.
@@ -247,4 +248,48 @@ fn a_comment_in_a_file_of_tokens_or_grants_is_no_token() {
         let said = dir.run(&format!("serve --listen 127.0.0.1:0 --data-dir other {option}")).code(1).stderr;
         assert!(said.contains("line 1 is neither") && !said.contains("production"), "{said}");
     }
+}
+
+/// NC-ADM-071
+#[test]
+fn the_last_token_ends_with_its_file_and_the_node_stays_closed() {
+    for (options, revoke) in
+        [("--grant read=token", "rm token"), ("--token-file token --insecure", ": >token")]
+    {
+        let dir = with_channels();
+        fs::write(dir.path("token"), "leaked").unwrap();
+        let (mut node, at) = dir.serve(options);
+        dir.run(&format!("ls {at} --token leaked")).success();
+        assert!(dir.shell(revoke).status().unwrap().success());
+        node.wait_for_line("read again");
+        for token in ["--token leaked", ""] {
+            dir.run(&format!("ls {at} {token}")).code(1);
+        }
+        dir.run("ls logs/web").success();
+    }
+}
+
+/// NC-ADM-072
+#[test]
+fn a_node_and_its_receiver_follow_a_secret_that_is_swapped_without_a_signal() {
+    let (dir, far) = (with_channels(), TestDir::new());
+    let mount = |version: &str| {
+        fs::create_dir(dir.path(version)).unwrap();
+        fs::write(dir.path(version).join("token"), version).unwrap();
+        symlink(version, dir.path("next")).unwrap();
+        fs::rename(dir.path("next"), dir.path("current")).unwrap();
+    };
+    mount("first");
+    symlink("current/token", dir.path("token")).unwrap();
+    let (mut node, at) = dir.serve("--token-file token");
+    let file = dir.path("token");
+    let receiver =
+        far.spawn(&format!("recv {at}/logs/web --from earliest --count 2 --token-file {}", file.display()));
+    receiver.wait_for_stdout(4);
+
+    mount("second");
+    node.wait_for_line("read again");
+    far.run(&format!("ls {at} --token first")).code(1);
+    far.send(&format!("{at}/logs/web --token second"), "two\n");
+    assert_eq!(receiver.wait().success().lines(), ["one", "two"]);
 }
