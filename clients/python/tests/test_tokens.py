@@ -1,5 +1,6 @@
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -45,3 +46,40 @@ def test_a_passphrase_keeps_its_meaning(tmp_path):
     assert tokens_in(file.read_text()) == ["the passphrase"]
     subprocess.run([os.environ["NETCHAN"], "token", "--file", file], check=True)
     assert tokens_in(file.read_text()) == file.read_text().splitlines()[1:]
+
+
+def test_each_token_of_a_text_is_tried(tmp_path):
+    wrong = [TOKEN.replace("A", letter) for letter in "BC"]
+    with netchan.Node(tmp_path, listen="127.0.0.1:0", token=TOKEN) as node:
+        with netchan.Sender(f"{node.address}/a", token="\n".join([*wrong, TOKEN])) as sender:
+            sender.append(["one"])
+        with pytest.raises(netchan.Refused, match="AUTH_FAILED"):
+            netchan.Sender(f"{node.address}/a", token="\n".join(wrong))
+
+
+@pytest.mark.parametrize("by_variable", [False, True])
+def test_a_node_and_its_sender_follow_their_token_file(tmp_path, monkeypatch, by_variable):
+    file = tmp_path / "token"
+    file.write_text(TOKEN)
+    options = {} if by_variable else {"token_file": file}
+    if by_variable:
+        monkeypatch.setenv("NETCHAN_TOKEN_FILE", str(file))
+    with (
+        netchan.Node(tmp_path / "data", listen="127.0.0.1:0", **options) as node,
+        netchan.Sender(f"{node.address}/a", **options) as sender,
+    ):
+        sender.append(["before"])
+        file.write_text(TOKEN.replace("A", "B"))
+        deadline = time.monotonic() + 60
+        while accepts(node, TOKEN):
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+        sender.append(["after"], timeout=60)
+
+
+def accepts(node, token):
+    try:
+        netchan.Sender(f"{node.address}/a", token=token).close()
+    except netchan.Refused:
+        return False
+    return True

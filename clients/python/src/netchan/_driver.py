@@ -47,6 +47,8 @@ class Driver(ABC):
         self._socket: socket.socket | None = None
         self._attempt, self._dialled_at = 0, 0.0
         self._patience_with: dict[Address, float] = {}
+        self._token: bytes | None = None  # of the last connection
+        self._refused_tokens: set[bytes | None] = set()
         self._releasing = self._ended = False
         session.wake = self.wake
         _process.drivers.add(self)
@@ -95,11 +97,15 @@ class Driver(ABC):
         return dial(self._address, self._handshake_timeout)
 
     def _connected(self, tls: ssl.SSLObject | None) -> None:
+        tokens = self.endpoint.tokens()
+        untried = [token for token in tokens if token not in self._refused_tokens]
+        self._token = next(iter(untried or tokens), None)
         connection = Connection(
             time.monotonic(),
             self._node,
             os.urandom(16),
-            token=self.endpoint.token,
+            token=self._token,
+            has_other_token=len(untried) > 1,
             binding=server_end_point(tls.getpeercert(binary_form=True) or b"") if tls else b"",
             verified=bool(tls and tls.context.check_hostname),
             patience=self._patience,
@@ -130,6 +136,10 @@ class Driver(ABC):
         failure = self.session.failure
         logger.info("%s: no connection: %s", self.endpoint.target, failure)
         code = failure.code if isinstance(failure, Refused) else None
+        if code == Code.AUTH_FAILED:
+            self._refused_tokens.add(self._token)
+            return 0.0  # the same node may take the next token
+        self._refused_tokens.clear()
         if time.monotonic() - self._dialled_at > STEADY:
             self._patience_with.clear()
         elif code == Code.TIMEOUT or isinstance(failure, TimeoutError):

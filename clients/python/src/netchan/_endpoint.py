@@ -4,6 +4,7 @@ import ipaddress
 import os
 import re
 import ssl
+from contextlib import suppress
 from pathlib import Path
 from typing import TypedDict
 
@@ -26,6 +27,8 @@ class Options(TypedDict, total=False):
     """Like `node`, for a data directory that another program of this user serves."""
     token: str | bytes | None
     """The secret that the node has too: by default, NETCHAN_TOKEN. Text can be all of a token file."""
+    token_file: str | os.PathLike[str] | None
+    """A file with the token, which is read again for each connection: by default, NETCHAN_TOKEN_FILE."""
     tls: bool | None
     """By default, TLS is used beyond loopback, and with any of the three files below."""
     tls_ca: str | os.PathLike[str] | None
@@ -49,13 +52,24 @@ class Endpoint:
         self.open_timeout = options.get("open_timeout", 10)
         self.close_timeout = options.get("close_timeout", 30)
         self.addresses: list[Address]
+        self._token_file: Path | None = None
+        self._tokens: list[bytes] = []
         if directory := _directory(target, options):
             # Only its user can open the directory's socket, so the node asks for no token there.
-            self.addresses, self.channel, self.token, self.tls = [directory], target, None, None
+            self.addresses, self.channel, self.tls = [directory], target, None
         else:
             hosts = _hosts(target)
-            self.addresses, self.channel, self.token = [*hosts], target.partition("/")[2], _token(options)
+            self.addresses, self.channel = [*hosts], target.partition("/")[2]
+            self._token_file = _token_file(options)
+            self._tokens = _read_tokens(self._token_file) if self._token_file else _tokens(options)
             self.tls = _tls_context(all(_is_loopback(host) for host, _ in hosts), options)
+
+    def tokens(self) -> list[bytes]:
+        """Return the tokens to try now. While their file is unusable, those from before remain."""
+        if self._token_file:
+            with suppress(OSError, ValueError):
+                self._tokens = _read_tokens(self._token_file)
+        return self._tokens
 
 
 def _directory(target: str, options: Options) -> Path | None:
@@ -82,13 +96,30 @@ def _hosts(target: str) -> list[tuple[str, int]]:
     return hosts
 
 
-def _token(options: Options) -> bytes | None:
+def _token_file(options: Options) -> Path | None:
+    file = options.get("token_file")
+    if file is not None and options.get("token") is not None:
+        raise TypeError("token_file cannot be used with token")
+    if not options.keys() & {"token", "token_file"} and not os.environ.get("NETCHAN_TOKEN"):
+        file = os.environ.get("NETCHAN_TOKEN_FILE") or None
+    # The program may change its directory.
+    return None if file is None else Path(file).absolute()
+
+
+def _read_tokens(file: Path) -> list[bytes]:
+    return [_encoded(token) for token in tokens_in(file.read_text(encoding="utf-8"))]
+
+
+def _tokens(options: Options) -> list[bytes]:
     token = options.get("token", os.environ.get("NETCHAN_TOKEN") or None)
-    if isinstance(token, str):
-        # The program takes the variable as it is, and both sides must agree.
-        token = tokens_in(token)[0] if "token" in options else token.strip()
-    encoded = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
-    if encoded == b"":
+    if not isinstance(token, str):
+        return [] if token is None else [_encoded(token)]
+    # The program takes the variable as it is, and both sides must agree.
+    return [_encoded(each) for each in (tokens_in(token) if "token" in options else [token.strip()])]
+
+
+def _encoded(token: str | bytes) -> bytes:
+    if not (encoded := to_bytes(token, "the token", MAX_TOKEN)):
         raise ValueError("the token is empty")
     return encoded
 

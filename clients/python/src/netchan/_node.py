@@ -28,6 +28,7 @@ class Node:
         *,
         listen: str | None = None,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         join: str | Sequence[str] = (),
         bucket: str | None = None,
         bucket_mode: Literal["backup", "safe"] | None = None,
@@ -37,8 +38,9 @@ class Node:
     ) -> None:
         """Start the node, or raise `Error` with its reason.
 
-        Other machines connect at `listen` (`HOST:PORT`), and need `token`, by default NETCHAN_TOKEN. `join`
-        has addresses in a cluster, `bucket` the URL of a backup, and `flags` any others of `netchan serve`.
+        Other machines connect at `listen` (`HOST:PORT`), and need `token`, by default NETCHAN_TOKEN, or one
+        in `token_file`, whose changes the node notices. `join` has addresses in a cluster, `bucket` the URL
+        of a backup, and `flags` any others of `netchan serve`.
         """
         if os.name != "posix":
             raise Error("netchan.Node needs Linux or another Unix")
@@ -46,15 +48,18 @@ class Node:
             raise TypeError("flags must be a list, such as ['--keep-age', '7d']")
         # A user's configuration file is for the commands of that user, and could name another bucket.
         environment = {"NETCHAN_CONFIG": "none", **os.environ}
+        if token is not None and token_file is not None:
+            raise TypeError("token_file cannot be used with token")
         if token is not None:
             token, *others = tokens_in(token)
             if others:
-                raise ValueError("there are several tokens; name their file: flags=['--token-file', FILE]")
+                raise ValueError("there are several tokens; name their file with token_file")
             environment.pop("NETCHAN_TOKEN_FILE", None)
             environment["NETCHAN_TOKEN"] = token  # as a flag, all users could read it
         if listen is None and not join:
             environment.setdefault("NETCHAN_LISTEN", "none")
         named = [("listen", listen), ("bucket", bucket), ("bucket-mode", bucket_mode)]
+        named.append(("token-file", None if token_file is None else os.path.abspath(token_file)))
         named += [("join", address) for address in ([join] if isinstance(join, str) else join)]
         flags = [*(f"--{name}={value}" for name, value in named if value is not None), *flags]
         program = os.fspath(program or _program.find())

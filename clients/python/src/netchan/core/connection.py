@@ -41,6 +41,7 @@ class Connection:
         nonce: bytes,
         *,
         token: bytes | None = None,
+        has_other_token: bool = False,
         binding: bytes = b"",
         verified: bool = False,
         roles: int = Role.RECEIVES | Role.PUBLISHES | Role.NO_LZ4 | Role.NO_ZSTANDARD,
@@ -52,6 +53,7 @@ class Connection:
         self.round_trip = 0.0  # from HELLO to WELCOME, which cannot wait behind data
         self.peer, self.channels, self.appends, self.key_conditions = b"", 0, False, False  # as in SERVES
         self._token, self._binding, self._verified = token, binding, verified
+        self._has_other_token = has_other_token
         self._input = bytearray()
         self._output = [frames.PREFACE]
         self._preface = frames.PREFACE  # the part that has not arrived
@@ -177,6 +179,8 @@ class Connection:
         if stream or kind not in (self._expected, Type.REJECT, Type.ERROR):
             raise ProtocolError(f"frame {kind:#04x} is not allowed at this point of the handshake")
         match frame := frames.decode(kind, payload):
+            case Refused(code=Code.AUTH_FAILED):
+                raise Refused(frame.code, frame.text, retryable=self._has_other_token)
             case Refused():
                 raise frame
             case Reject(code, versions, delay) if self._expected == Type.WELCOME:
