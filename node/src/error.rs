@@ -76,7 +76,8 @@ pub enum ErrorKind {
     Filter,
     /// No cursor of the channel has this name.
     NoCursor,
-    /// Another receiver has taken the cursor. Only that one can move it, and this one ends.
+    /// Another receiver has taken the cursor. Only that one can move it, and this one ends. A receiver also gets this for the cursor of a
+    /// group of workers, and a worker or caller for that of a receiver.
     CursorTaken,
     /// The cursor was set to another position. Nothing was committed, and receiving continues there. Reported once.
     CursorMoved,
@@ -497,7 +498,9 @@ impl From<CursorError> for Error {
     fn from(error: CursorError) -> Error {
         let kind = match &error {
             CursorError::NoCursor(_) => ErrorKind::NoCursor,
-            CursorError::Taken(_) => ErrorKind::CursorTaken,
+            CursorError::Taken(_) | CursorError::OfGroup(_) | CursorError::OfReceiver(_) => {
+                ErrorKind::CursorTaken
+            }
             CursorError::Moved(_) => ErrorKind::CursorMoved,
             CursorError::Back { .. } => ErrorKind::CursorBack,
             CursorError::TooMany { .. } => ErrorKind::TooManyCursors,

@@ -8,10 +8,22 @@ use netchan_proto::{ChannelName, CursorName, Epoch, LogId, Offset, Position, Pos
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredCursor {
     pub(crate) info: CursorInfo,
-    /// The generation with which its receiver took it again, or 0. The receiver repeats that if it got no reply.
+    /// The generation with which its receiver took it again, or 0. The receiver repeats that if it got no reply. It is the
+    /// cursor's own generation after a receiver has [trailed](crate::Cursors::trail) it.
     pub(crate) previous: u64,
     /// The state of its group of workers, if it has one (spec/08-disk.md).
     pub(crate) group: Vec<u8>,
+}
+
+impl StoredCursor {
+    pub(crate) fn is_group(&self) -> bool {
+        !self.group.is_empty()
+    }
+
+    /// Returns true if a receiver has used it since an operator has last set it.
+    pub(crate) fn is_receivers(&self) -> bool {
+        !self.is_group() && [self.info.taken, self.previous].contains(&self.info.generation)
+    }
 }
 
 /// The prefix of all cursors' keys.

@@ -1,7 +1,7 @@
 //! Cursors: the saved positions of named receivers (spec/17-cursors.md), stored in the state log.
 //!
 //! This file decides which changes are allowed: only the receiver with the newest generation moves a cursor, a commit never moves it
-//! back, and its position must be one of its channel's log.
+//! back, and its position must be one of its channel's log. No receiver moves the cursor of a group of workers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,6 +35,19 @@ pub enum CursorError {
     /// Another receiver has taken the cursor since.
     #[error("the cursor {} of {} was taken by another receiver, and only that one can move it", .0.cursor, .0.channel)]
     Taken(CursorKey),
+    /// A receiver has asked for the cursor of a group of workers.
+    #[error(
+        "the cursor {} of {} belongs to a group of workers, whose jobs a receiver would skip: give the receiver another cursor",
+        .0.cursor, .0.channel
+    )]
+    OfGroup(CursorKey),
+    /// A group of workers has asked for the cursor of a receiver.
+    #[error(
+        "the cursor {} of {} belongs to a receiver, and the group would skip what that has read: give the group another name, or set \
+         the cursor to the offset at which the group is to begin",
+        .0.cursor, .0.channel
+    )]
+    OfReceiver(CursorKey),
     /// The cursor was set since this receiver has taken it.
     #[error("the cursor {} of {} was set to another position since it was taken", .0.cursor, .0.channel)]
     Moved(CursorKey),
@@ -163,7 +176,7 @@ impl Cursors {
     /// if its result was lost. Durable when this returns. Blocks on the disk.
     ///
     /// # Errors
-    /// [`CursorError::NoCursor`], [`CursorError::Taken`], [`CursorError::TooMany`], [`CursorError::Store`].
+    /// [`CursorError::NoCursor`], [`CursorError::Taken`], [`CursorError::OfGroup`], [`CursorError::TooMany`], [`CursorError::Store`].
     pub fn take(
         &self,
         key: &CursorKey,
@@ -172,7 +185,7 @@ impl Cursors {
         now: Timestamp,
     ) -> Result<CursorInfo, CursorError> {
         self.state.change(|values| {
-            let mut cursor = match (find(values, key), create) {
+            let mut cursor = match (find_for_receiver(values, key)?, create) {
                 (Some(cursor), _) => cursor,
                 (None, Some(position)) if own.is_none() => new_cursor(values, key, position, now)?,
                 (None, _) => return Err(CursorError::NoCursor(key.clone())),
@@ -205,7 +218,7 @@ impl Cursors {
         now: Timestamp,
     ) -> Result<CursorInfo, CursorError> {
         self.state.change(|values| {
-            let found = find(values, key);
+            let found = find_for_receiver(values, key)?;
             if self.is_lost(values, found.as_ref(), generation, now) {
                 valid_in_log(log, position)?;
                 let mut info = found.map_or_else(|| new_cursor(values, key, position, now), Ok)?.info;
@@ -234,7 +247,6 @@ impl Cursors {
                 return Ok((cursor.info, Vec::new()));
             }
             (info.position, info.moved) = (position.clone(), now);
-            cursor.group.clear();
             let change = (key_of(key), Some(encode(&cursor)));
             Ok((cursor.info, vec![change]))
         })
@@ -254,8 +266,8 @@ impl Cursors {
         known < generation && generation < next_generation(values, now)
     }
 
-    /// Moves the cursor to `position`, forward or back, whichever receiver has taken it. Creates a missing cursor if `create` is true.
-    /// Durable when this returns. Blocks on the disk.
+    /// Moves the cursor to `position` for an operator: forward or back, whoever uses it. A group begins anew there. Creates a missing
+    /// cursor if `create` is true. Durable when this returns. Blocks on the disk.
     ///
     /// # Errors
     /// [`CursorError::NoCursor`], [`CursorError::TooMany`], [`CursorError::Store`].
@@ -267,14 +279,30 @@ impl Cursors {
         now: Timestamp,
     ) -> Result<CursorInfo, CursorError> {
         self.state.change(|values| {
-            let mut cursor = match find(values, key) {
-                Some(cursor) => cursor,
-                None if create => new_cursor(values, key, position, now)?,
-                None => return Err(CursorError::NoCursor(key.clone())),
-            };
-            cursor.info.generation = next_generation(values, now);
-            (cursor.info.position, cursor.info.moved) = (position.clone(), now);
-            cursor.group.clear();
+            let mut cursor = moved(values, find(values, key), key, position, create, now)?;
+            // It stays a group, or a receiver could take it before the next worker comes.
+            if cursor.is_group() {
+                cursor.group = position.only().map(groups::encode_next).unwrap_or_default();
+            }
+            Ok((cursor.info.clone(), changes(values, &cursor)))
+        })
+    }
+
+    /// As [`set`](Self::set), for a receiver that keeps its position itself and shows it in the cursor.
+    ///
+    /// # Errors
+    /// Those of `set`, and [`CursorError::OfGroup`].
+    pub fn trail(
+        &self,
+        key: &CursorKey,
+        position: &Positions,
+        create: bool,
+        now: Timestamp,
+    ) -> Result<CursorInfo, CursorError> {
+        self.state.change(|values| {
+            let mut cursor = moved(values, find_for_receiver(values, key)?, key, position, create, now)?;
+            // No receiver has this generation, so it only keeps groups away.
+            cursor.previous = cursor.info.generation;
             Ok((cursor.info.clone(), changes(values, &cursor)))
         })
     }
@@ -324,6 +352,34 @@ fn valid_in_log(log: &Log, position: &Positions) -> Result<Position, LogError> {
 
 fn find(values: &Values<'_>, key: &CursorKey) -> Option<StoredCursor> {
     decode(key.clone(), values.get(&key_of(key))?)
+}
+
+/// The cursor of a group says which jobs are finished, so a receiver that moved it would finish jobs that nobody has done.
+fn find_for_receiver(values: &Values<'_>, key: &CursorKey) -> Result<Option<StoredCursor>, CursorError> {
+    match find(values, key) {
+        Some(cursor) if cursor.is_group() => Err(CursorError::OfGroup(key.clone())),
+        found => Ok(found),
+    }
+}
+
+/// The cursor that was `found`, or a new one, at `position` and with a new generation.
+fn moved(
+    values: &Values<'_>,
+    found: Option<StoredCursor>,
+    key: &CursorKey,
+    position: &Positions,
+    create: bool,
+    now: Timestamp,
+) -> Result<StoredCursor, CursorError> {
+    let mut cursor = match found {
+        Some(cursor) => cursor,
+        None if create => new_cursor(values, key, position, now)?,
+        None => return Err(CursorError::NoCursor(key.clone())),
+    };
+    cursor.info.generation = next_generation(values, now);
+    cursor.info.position = position.clone();
+    cursor.info.moved = now;
+    Ok(cursor)
 }
 
 /// A new cursor, if the limits allow another one.

@@ -1,21 +1,7 @@
 //! Messages for a group that cannot do all jobs of its channel.
 
 use anyhow::anyhow;
-use netchan::{CursorName, Error, ErrorKind, Target};
-
-use crate::terminal::status::Notice;
-use crate::terminal::units::counted;
-
-/// Warns if the group is about to take over a cursor that is after `skipped` jobs.
-pub(crate) fn skipped_jobs(target: &Target, group: &CursorName, skipped: u64) -> Option<Notice> {
-    (skipped > 0).then(|| {
-        Notice::Warn(format!(
-            "{target}: the group {group} begins at the cursor of the same name, and skips the {} before it. To do all jobs, choose \
-             another --group",
-            counted(skipped, "job")
-        ))
-    })
-}
+use netchan::{Error, ErrorKind};
 
 /// Adds what to do to an error that ends a worker of `target`.
 pub(crate) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {

@@ -147,7 +147,7 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
     }
     let mut lines = Vec::new();
     for target in &targets {
-        let cursor = match node.set_cursor(target.to_string(), &of.cursor, start_at, create).await {
+        let cursor = match move_to(&node, target, &of.cursor, start_at, create).await {
             Err(error) if create && error.kind() == ErrorKind::NoChannel => {
                 bail!(
                     "there is no channel {target}, and only a channel has cursors: make it first with netchan create {target}"
@@ -163,6 +163,23 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
         }
     }
     if json { print(&lines) } else { Ok(Exit::Done) }
+}
+
+async fn move_to(
+    node: &Node,
+    target: &Target,
+    cursor: &str,
+    start: Start,
+    create: bool,
+) -> Result<CursorInfo, netchan::Error> {
+    let moved = node.set_cursor(target.to_string(), cursor, start, create).await;
+    match (moved, start) {
+        // The node has checked the position, but takes it for a receiver's commit, which moves no group.
+        (Err(error), Start::Resume(position)) if error.kind() == ErrorKind::CursorTaken => {
+            node.set_cursor(target.to_string(), cursor, Start::Offset(position.offset), create).await
+        }
+        (moved, _) => moved,
+    }
 }
 
 async fn rm(of: args::CursorOf, status: Status) -> Result<Exit> {

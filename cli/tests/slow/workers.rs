@@ -478,13 +478,31 @@ fn a_worker_says_why_jobs_are_not_done() {
     };
     dir.send_lines("jobs --seal --listen none", &["a", "b", "c"]);
     dir.run("recv jobs --cursor billing --from earliest -n 2").success();
-    says("work jobs --group billing -- cat", 0, "skips the 2 jobs before it");
+    says("work jobs --group billing -- cat", 1, "belongs to a receiver");
+    dir.run("cursor set jobs billing --from 2").success();
+    assert_eq!(dir.run("work jobs --group billing -- cat").success().stderr, "");
     assert_eq!(dir.run("work jobs --group billing -- cat").success().stderr, "");
     says("work jobs --group late -- cat", 1, "netchan copy jobs.results NEW");
     dir.send_lines("parts --partitions 2 --seal --listen none", &["a", "b"]);
     says("work parts@2 -- cat", 1, "netchan info parts");
     says("work parts@0 --retries 0 -- false", 0, "moved to parts.dead");
     assert_eq!(records(&dir, "parts.dead").len(), 1);
+}
+
+#[test]
+fn an_operator_moves_a_group_to_a_position_and_readers_stay_refused() {
+    let dir = TestDir::new();
+    dir.send_lines("jobs --listen none", &["a", "b", "c"]);
+    dir.run("work jobs --no-follow -- true").success();
+    let first = dir.run("recv jobs --from earliest -n 1 --json").success().lines().remove(0);
+    let first: serde_json::Value = serde_json::from_str(&first).unwrap();
+    dir.run(&format!("cursor set jobs workers --from {}", first["position"].as_str().unwrap())).success();
+    for reader in ["recv jobs --no-follow", "load jobs jobs.db", "copy jobs --all all"] {
+        let said = dir.run(&format!("{reader} --cursor workers")).code(1).stderr;
+        assert!(said.contains("belongs to a group of workers"), "{reader}: {said}");
+    }
+    dir.run("work jobs --no-follow -- cat").success();
+    assert_eq!(records(&dir, "jobs.results").len(), 2);
 }
 
 #[test]

@@ -207,6 +207,7 @@ impl From<Error> for Refusal {
             | ErrorKind::Exists
             | ErrorKind::Content
             | ErrorKind::Denied
+            | ErrorKind::CursorTaken
             | ErrorKind::TooManyCursors
             | ErrorKind::Conflict { .. } => Refusal::conflict(error),
             ErrorKind::NoIndex => {

@@ -439,7 +439,10 @@ impl<Rt: Runtime> Node<Rt> {
     /// gets [`ErrorKind::CursorMoved`](ErrorKind::CursorMoved) at its next commit, and continues from the new
     /// position. With `make`, a missing cursor is created. The move is durable when this is ready.
     ///
+    /// [`Start::Resume`] counts as the commit of a receiver. Any other start also moves a group of workers, or lets a new group begin there.
+    ///
     /// # Errors
+    /// [`ErrorKind::CursorTaken`](ErrorKind::CursorTaken) for [`Start::Resume`] and the cursor of a group;
     /// [`ErrorKind::NoCursor`](ErrorKind::NoCursor), [`ErrorKind::NoChannel`](ErrorKind::NoChannel),
     /// [`ErrorKind::BeyondEnd`](ErrorKind::BeyondEnd), [`ErrorKind::OtherLog`](ErrorKind::OtherLog),
     /// [`ErrorKind::TooManyCursors`](ErrorKind::TooManyCursors).

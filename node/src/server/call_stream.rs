@@ -124,7 +124,7 @@ impl CallStream {
         let (node, now) = (shared.node.clone(), shared.now);
         let memory = node.groups().call_memory().share();
         let key = CursorKey { channel: call.name.clone(), cursor: call.group.clone() };
-        // Who may only publish cannot take a receiver's cursor.
+        // The operator may have meant the cursor for a receiver, so the right to publish is not enough to make it a group.
         let may_take = shared.rights().on(&call.name).has(Permissions::WORK);
         shared.jobs.push(id, move || JobResult::Group(open_group(&node, &key, now, may_take)));
         CallStream {

@@ -5,7 +5,7 @@
 use netchan_proto::wire::{
     CursorCommit, CursorInfo, CursorSet, CursorTake, ErrorFrame, Reply, Request, StreamId,
 };
-use netchan_proto::{ChannelName, Positions, Timestamp};
+use netchan_proto::{ChannelName, Positions, Start, Timestamp};
 use netchan_store::{CursorError, Cursors, Log, LogError, Store, StoreError};
 
 use super::error_frame::{error_frame, stopping};
@@ -64,7 +64,7 @@ impl CursorChanges {
         });
         let reply = |change: Change, cursor: CursorInfo| {
             synced.clone().map_err(cursor_error_frame)?;
-            if !matches!(change, Change::Commit(_)) {
+            if matches!(change, Change::Set(_)) {
                 node.groups().restart(&cursor.key);
             }
             Ok(Reply::Cursor(cursor))
@@ -127,7 +127,12 @@ fn commit(
 fn set(store: &Store, cursors: &Cursors, set: &CursorSet, now: Timestamp) -> Result<CursorInfo, ErrorFrame> {
     let log = existing(store, &set.key.channel)?;
     let position = cursors.resolve(&log, &set.start).map_err(|error| cursor_error_frame(error.into()))?;
-    cursors.set(&set.key, &position, set.make, now).map_err(cursor_error_frame)
+    let moved = match set.start {
+        // Receivers of all releases commit a position this way, and operators choose an offset or a time.
+        Start::Resume(_) => cursors.trail(&set.key, &position, set.make, now),
+        _ => cursors.set(&set.key, &position, set.make, now),
+    };
+    moved.map_err(cursor_error_frame)
 }
 
 fn existing(store: &Store, name: &ChannelName) -> Result<Log, ErrorFrame> {

@@ -33,7 +33,7 @@ const TURN_MESSAGES: usize = 4096;
 /// Queued bytes at which a worker gets no more jobs.
 const MAX_QUEUED: usize = 256 << 10;
 
-/// Opens the group with `key`, if its channel exists. `may_take`: also if a receiver has its cursor. Blocks.
+/// Opens the group with `key`, if its channel exists. `may_take`: also if it is only a cursor that an operator has set. Blocks.
 pub(super) fn open_group(
     node: &NodeCore,
     key: &CursorKey,

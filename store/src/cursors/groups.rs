@@ -7,7 +7,7 @@ use netchan_proto::{ChannelName, Epoch, Offset, Position, Start, Timestamp};
 
 use super::{CursorError, Cursors, changes, find, last_generation, new_cursor, next_generation};
 use crate::LogError;
-use crate::cursor_entry::{decode_cursor, encode, key_of, prefix_of};
+use crate::cursor_entry::{StoredCursor, decode_cursor, encode, key_of, prefix_of};
 use crate::log::Log;
 
 /// Bytes before the group's own state: the epoch and the offset up to which it has looked at the log.
@@ -39,10 +39,11 @@ pub struct GroupState {
 
 impl Cursors {
     /// Takes a group over, and creates it if there is none: at the log's first record, or at offset 0 if it is the log's first group,
-    /// which so learns of jobs that were deleted. A receiver's cursor becomes one only if `may_take`. Durable when this returns. Blocks on the disk.
+    /// which so learns of jobs that were deleted. A cursor that an operator has [set](Self::set) becomes a group if `may_take`,
+    /// and one that a receiver has used since never does. Durable when this returns. Blocks on the disk.
     ///
     /// # Errors
-    /// [`CursorError::Taken`], [`CursorError::TooMany`], [`CursorError::Log`], [`CursorError::Store`].
+    /// [`CursorError::OfReceiver`], [`CursorError::TooMany`], [`CursorError::Log`], [`CursorError::Store`].
     pub fn open_group(
         &self,
         log: &Log,
@@ -55,8 +56,8 @@ impl Cursors {
         let start = if has_group { log.first() } else { Offset::ZERO };
         self.state.change(|values| {
             let mut cursor = match find(values, key) {
-                Some(cursor) if cursor.group.is_empty() && !may_take => {
-                    return Err(CursorError::Taken(key.clone()));
+                Some(cursor) if cursor.is_receivers() || !(cursor.is_group() || may_take) => {
+                    return Err(CursorError::OfReceiver(key.clone()));
                 }
                 Some(cursor) => cursor,
                 None => new_cursor(values, key, &at(log, start).into(), now)?,
@@ -74,7 +75,7 @@ impl Cursors {
                 Some((next, state)) => (seen(log, decode(log, next))?, state.to_vec()),
                 None => (position, Vec::new()),
             };
-            if cursor.group.is_empty() {
+            if !cursor.is_group() {
                 cursor.group = encode_next(at(log, position)); // it is a group from now on
             }
             cursor.info.position = at(log, position).into();
@@ -108,7 +109,7 @@ impl Cursors {
         let is_at = |position: Position| position.log == log.id() && position.offset >= end;
         let cursors = self.state.scan(&prefix_of(log.name()));
         let cursors = cursors.iter().filter_map(|(key, value)| decode_cursor(key, value));
-        let mut groups = cursors.filter(|cursor| !cursor.group.is_empty());
+        let mut groups = cursors.filter(StoredCursor::is_group);
         groups.all(|group| group.info.position.only().is_some_and(is_at))
     }
 
@@ -150,7 +151,7 @@ fn at(log: &Log, offset: Offset) -> Position {
     Position { log: log.id(), epoch: log.epoch_before(offset), offset }
 }
 
-fn encode_next(next: Position) -> Vec<u8> {
+pub(super) fn encode_next(next: Position) -> Vec<u8> {
     [&next.epoch.0.to_le_bytes()[..], &next.offset.0.to_le_bytes()].concat()
 }
 

@@ -157,7 +157,7 @@ impl<L: PinnedLog> RetentionPins<L> {
             return;
         }
         let cursor = value.and_then(|value| entry::decode_cursor(key, value));
-        let is_group = cursor.as_ref().is_some_and(|cursor| !cursor.group.is_empty());
+        let is_group = cursor.as_ref().is_some_and(entry::StoredCursor::is_group);
         let moved = cursor.as_ref().map_or(Timestamp::MIN, |cursor| cursor.info.moved);
         let position = cursor.map(|cursor| cursor.info.position);
         let key = Bytes::copy_from_slice(key);

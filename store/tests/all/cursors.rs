@@ -394,7 +394,7 @@ fn whatever_the_power_cut_takes_a_cursor_is_where_its_last_answer_said() {
     }
 }
 
-/// NC-WRK-030, NC-WRK-032: a group is a cursor that knows more, until a receiver takes or moves it.
+/// NC-WRK-030, NC-WRK-032: a group is a cursor that knows more, until an operator moves it.
 #[test]
 fn a_group_is_found_again_with_its_state_and_a_cursor_that_is_moved_forgets_it() {
     let disk = SimDisk::new(1);
@@ -417,8 +417,52 @@ fn a_group_is_found_again_with_its_state_and_a_cursor_that_is_moved_forgets_it()
     cursors.set(&key, &at(&log, 5), false, NOW).unwrap();
     let moved = cursors.save_group(&log, &key, again.generation, NOW, state);
     assert!(matches!(moved, Err(CursorError::Moved(_))), "{moved:?}");
-    let taken = cursors.open_group(&log, &key, NOW, false);
-    assert!(matches!(taken, Err(CursorError::Taken(_))), "it is a receiver's now: {taken:?}");
-    let last = cursors.open_group(&log, &key, NOW, true).unwrap();
+    let last = cursors.open_group(&log, &key, NOW, false).unwrap();
     assert_eq!((last.position, last.end, last.state.len()), (Offset(5), Offset(5), 0));
+}
+
+/// NC-CUR-034
+#[test]
+fn no_receiver_moves_a_group_also_after_an_operator_and_a_restart() {
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    let (log, key) = (log_of(&store, 10), key("a", "g"));
+    store.cursors().open_group(&log, &key, NOW, true).unwrap();
+    let generation = store.cursors().set(&key, &at(&log, 2), false, NOW).unwrap().generation;
+    store.close();
+
+    let store = open(&disk);
+    let (log, cursors) = (log_of(&store, 0), store.cursors());
+    let (end, later) = (at(&log, 10), NOW.plus_nanos(60_000_000_000));
+    for refused in [
+        cursors.take(&key, None, Some(&end), NOW),
+        cursors.commit(&log, &key, generation, &end, NOW),
+        // This generation counts as one that a restore has lost.
+        cursors.commit(&log, &key, generation + 1, &end, later),
+        cursors.trail(&key, &end, true, NOW),
+    ] {
+        assert!(matches!(refused, Err(CursorError::OfGroup(_))), "{refused:?}");
+    }
+    assert_eq!(stands(&store, &key), Some(2));
+}
+
+/// NC-CUR-035
+#[test]
+fn a_group_gets_the_cursor_of_a_receiver_only_after_an_operator_has_set_it() {
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    let (log, taken, trailed) = (log_of(&store, 10), key("a", "taken"), key("a", "trailed"));
+    store.cursors().take(&taken, None, Some(&at(&log, 10)), NOW).unwrap();
+    store.cursors().trail(&trailed, &at(&log, 10), true, NOW).unwrap();
+    store.close();
+
+    let store = open(&disk);
+    let (log, cursors) = (log_of(&store, 0), store.cursors());
+    for key in [taken, trailed] {
+        let refused = cursors.open_group(&log, &key, NOW, true);
+        assert!(matches!(refused, Err(CursorError::OfReceiver(_))), "{refused:?}");
+        cursors.set(&key, &at(&log, 3), false, NOW).unwrap();
+        assert!(cursors.open_group(&log, &key, NOW, false).is_err());
+        assert_eq!(cursors.open_group(&log, &key, NOW, true).unwrap().position, Offset(3));
+    }
 }

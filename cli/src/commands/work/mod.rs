@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{CursorName, ErrorKind, Event, Job, Node, Pattern, Stopper, Target, Worker, parse_pattern};
+use netchan::{ErrorKind, Event, Job, Node, Pattern, Stopper, Target, Worker, parse_pattern};
 use netchan_pipeline::patience::RECONNECT;
 use netchan_proto::groups::UNSTORED;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep};
 
 use self::command::{Attempt, JobCommand};
 use self::serial::STDERR;
-use crate::connect::members::Found;
 use crate::connect::timeout::ConnectTimeout;
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
@@ -63,9 +62,10 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
                 .local(remote.is_none()));
         };
         find_channel(&node, &target, &args, status).await?;
-        let target = located(&node, target, &args, status).await;
-        let skipped = skipped(&node, &target.to_string(), &args.group).await.unwrap_or(0);
-        status.show(advice::work::skipped_jobs(&target, &args.group, skipped));
+        if target.remote.is_none() {
+            // It warns if several members have the channel. The worker finds its own way, and reports failures.
+            let _ = members::locate(&node, &target.name, Some(&args.group), status).await;
+        }
         anyhow::Ok(only_reporting(&args.target))
     };
     let outage = tokio::select! {
@@ -126,26 +126,6 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
     }
     timeout.report_connected(status);
     Ok(())
-}
-
-/// The records before a cursor that is no group yet. `None` also if the node does not tell.
-async fn skipped(node: &Node, channel: &str, name: &CursorName) -> Option<u64> {
-    let cursor = node.cursors(channel).await.ok()?.into_iter().find(|cursor| cursor.key.cursor == *name)?;
-    if node.groups(channel).await.ok()?.iter().any(|group| group.key == cursor.key) {
-        return None;
-    }
-    let info = node.info(channel).await.ok()?;
-    info.next.0.saturating_sub(info.first.0).checked_sub(cursor.behind(&info)?)
-}
-
-/// The channel with the address of its node, if that is another member of the cluster.
-async fn located(node: &Node, mut target: Target, args: &args::Work, status: Status) -> Target {
-    if target.remote.is_none()
-        && let Ok(Found::At(remote)) = members::locate(node, &target.name, Some(&args.group), status).await
-    {
-        target.remote = Some(remote);
-    }
-    target
 }
 
 /// Returns true if a member of this machine's cluster has the channel.

@@ -10,6 +10,7 @@ use crate::world::{End, Outcome, World, print_lines, sorted, values_in};
 pub(super) const USES: &[Use] = &[
     of(&["work"], "work", |world| work(world, "-j 4")),
     of(&["work"], "work --by-key", |world| work(world, "--by-key")),
+    of(&["recv", "work"], "work after readers with its name", after_readers),
     of(&["send", "work"], "work before a job is due", before_due),
     of(&["call", "work"], "call", call),
     of(&["http:take", "http:answer"], "take and answer", |world| over_http(world, &Answers::default())),
@@ -76,6 +77,28 @@ pub(super) fn finish_jobs(world: &mut World, words: &str) -> Outcome {
 fn work(world: &mut World, options: &str) -> Outcome {
     let group = world.fresh("group");
     finish_jobs(world, &format!("x --group {group} {options} --retries 0"))?;
+    check_fates(world, &group, None)
+}
+
+/// No kind of reader finishes the jobs of a group, although that has no worker, and the node was started again.
+fn after_readers(world: &mut World) -> Outcome {
+    let group = world.fresh("group");
+    let worker = format!("x --group {group} --retries 0");
+    finish_jobs(world, &worker)?;
+    let waiting = [world.draft("ann"), world.draft("eve")];
+    world.send(&waiting)?;
+    world.must("down; up")?;
+    let pattern = super::reading::pattern_of(world);
+    for reader in [
+        format!("netchan recv {pattern} --no-follow"),
+        format!("netchan recv {pattern} --no-follow --from earliest --position {group}.position"),
+        format!("netchan copy {pattern} {group}/"),
+    ] {
+        let said = world.shell.run(&format!("{reader} --cursor {group}"));
+        let is_refused = said.code != 0 && said.stderr.contains("belongs to a group of workers");
+        world.expect(&format!("{reader} is refused: {}", said.stderr), is_refused, true)?;
+    }
+    finish_jobs(world, &worker)?;
     check_fates(world, &group, None)
 }
 

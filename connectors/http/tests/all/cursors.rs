@@ -77,3 +77,15 @@ async fn wrong_fields_are_named_and_the_number_of_cursors_is_limited() {
     }
     commit(&site, &end).await.is(409);
 }
+
+/// NC-CUR-034, NC-CUR-035
+#[tokio::test]
+async fn a_commit_moves_no_group_and_keeps_groups_from_its_cursor() {
+    let site = Site::new().await;
+    let end = site.call("PUT a", &[], "[1,2]").await.is(201).offset();
+    site.call("POST /v1/jobs/a?group=billing", &[], "").await.is(200);
+    commit(&site, &end).await.is(409);
+    let body = json!({"offset": end}).to_string();
+    site.call("PUT /v1/cursor/a?name=audit", &[], &body).await.is(204);
+    site.call("POST /v1/jobs/a?group=audit", &[], "").await.is(409);
+}

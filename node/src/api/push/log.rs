@@ -45,7 +45,7 @@ impl<Rt: Runtime> Push<Rt> {
                 return Ok(None);
             }
         };
-        let cursor = self.open_cursor(log).await;
+        let cursor = self.open_cursor(log).await?;
         let sender = self.open_sender(log, described.content).await?;
         let is_map = described.settings.key_mode() == Some(Keys::Latest);
         let copying = async {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use netchan_proto::wire::{CursorKey, CursorSet, Cursors, Reply, Request};
-use netchan_proto::{ChannelName, Instant, LogId, LogInfo, Offset, Position, Start};
+use netchan_proto::{ChannelName, Epoch, Instant, LogId, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use super::log::is_deleted;
@@ -109,21 +109,32 @@ impl Progress {
 
 impl<Rt: Runtime> Push<Rt> {
     /// Creates the log's cursor if it has none. Returns its position, if that has passed a record.
-    pub(super) async fn open_cursor(&self, log: &LogInfo) -> Option<Position> {
-        let name = self.cursor.as_ref()?;
-        let pages = self.tolerate(
-            self.ask_source(Request::Cursors(Cursors { channel: Some(log.name.clone()), after: None })).await,
-        )?;
+    ///
+    /// # Errors
+    /// The cursor belongs to a group of workers.
+    pub(super) async fn open_cursor(&self, log: &LogInfo) -> Result<Option<Position>, Error> {
+        let Some(name) = &self.cursor else { return Ok(None) };
+        let request = Request::Cursors(Cursors { channel: Some(log.name.clone()), after: None });
+        let Some(pages) = self.tolerate(self.ask_source(request).await) else { return Ok(None) };
         let mut cursors = pages
             .into_iter()
             .flat_map(|page| if let Reply::Cursors(page) = page { page.cursors } else { Vec::new() });
         let found = cursors.find(|it| it.key.cursor == *name && it.key.channel == log.name);
         // One that is left from a deleted channel of this name would hold nothing back.
-        let position = found.and_then(|it| it.position.only()).filter(|at| at.log == log.id);
+        let position = found.as_ref().and_then(|it| it.position.only()).filter(|at| at.log == log.id);
+        // A push never takes its cursor, so this may be a group. Its node then refuses even a commit that moves nothing.
+        if let Some(taken) = found.filter(|it| it.taken != 0) {
+            let at = position.unwrap_or(Position { log: log.id, epoch: Epoch(0), offset: Offset::ZERO });
+            if let Err(error) = self.set_cursor(taken.key, Start::Resume(at)).await
+                && error.kind() == ErrorKind::CursorTaken
+            {
+                return Err(error);
+            }
+        }
         if position.is_none() {
             self.reset_cursor(log, Start::ZERO).await;
         }
-        position.filter(|at| at.offset > Offset::ZERO)
+        Ok(position.filter(|at| at.offset > Offset::ZERO))
     }
 
     /// Returns true if the source was rolled back to before its cursor. A run that ended before it had saved the cursor again has then

@@ -159,7 +159,7 @@ async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Resul
         return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
     }
     for log in logs.iter().filter(|log| !known.contains(&log.id)) {
-        push.open_cursor(log).await;
+        let _ = push.open_cursor(log).await; // the log's copy reports a refusal
     }
     Ok(logs)
 }

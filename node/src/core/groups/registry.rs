@@ -25,7 +25,7 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// The group with this key, opened if it is not open yet. `may_take`: also if a receiver has its cursor. Blocks.
+    /// The group with this key, opened if it is not open yet. `may_take`: also if it is only a cursor that an operator has set. Blocks.
     ///
     /// # Errors
     /// As [`Cursors::open_group`].

@@ -500,10 +500,9 @@ fn keys_and_headers_of_results_count_while_they_wait_for_the_disk() {
 
 /// NC-WRK-019
 #[test]
-fn streams_end_when_the_group_s_cursor_is_moved_deleted_or_taken() {
+fn streams_end_when_the_group_s_cursor_is_moved_or_deleted() {
     let position = CursorSet { key: key(), start: Start::Earliest, make: false };
-    let take = CursorTake { key: key(), start: Start::Earliest, make: false, wait: false, mine: 0 };
-    for change in [Request::CursorSet(position), Request::CursorDelete(key()), Request::CursorTake(take)] {
+    for change in [Request::CursorSet(position), Request::CursorDelete(key())] {
         let node = TestNode::new();
         node.fill(&node.log("jobs"), 3, false);
         let mut link = Link::new(&node);
@@ -517,6 +516,29 @@ fn streams_end_when_the_group_s_cursor_is_moved_deleted_or_taken() {
         let mut again = work(&mut link, "w", Assign::Any);
         link.wait(RETURN_TIME);
         assert_eq!(jobs(&again.hear(&mut link)).len(), 1, "it begins again");
+    }
+}
+
+/// NC-CUR-034, NC-CUR-035
+#[test]
+fn of_a_group_and_a_receiver_with_one_name_the_later_one_is_refused() {
+    let node = TestNode::new();
+    node.fill(&node.log("jobs"), 3, false);
+    let mut link = Link::new(&node);
+    let code = |link: &Link, id| link.stream_error(id).map(|error| error.code);
+    let take = |key| CursorTake { key, start: Start::Latest, make: true, wait: false, mine: 0 };
+
+    let worker = work(&mut link, "w", Assign::Any);
+    let receiver = link.peer.request(Request::CursorTake(take(key()))).unwrap();
+    link.pump();
+    assert_eq!(code(&link, receiver), Some(ErrorCode::CURSOR_TAKEN));
+    assert_eq!(code(&link, worker.id()), None);
+
+    let cursor = CursorName::new("audit").unwrap();
+    link.peer.request(Request::CursorTake(take(CursorKey { cursor: cursor.clone(), ..key() }))).unwrap();
+    link.pump();
+    for stream in [work_with(&mut link, "w", |work| work.group = cursor), call(&mut link, "audit")] {
+        assert_eq!(code(&link, stream.id()), Some(ErrorCode::CURSOR_TAKEN));
     }
 }
 
