@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`ErrorKind`](crate::ErrorKind) | decide what to do about an error |
 //! | [`ErrorCause`] | tell apart errors of one kind that have different remedies |
+//! | [`Protection`] | learn what a channel lacks that has refused a sender |
 //! | [`BucketError`] | learn why a node cannot use its bucket; it is the `source` of such an error |
 //! | [`StoreError`], [`LogError`], [`CursorError`] | convert a failure of the storage layer into an `Error` |
 //! | [`InvalidName`] and the others that begin with `Invalid` | learn why a text or number is not a value of that type |
@@ -18,5 +19,5 @@
 pub use netchan_node::api::prelude::{
     BucketError, CursorError, ErrorCause, InvalidContent, InvalidCursorName, InvalidIdentity, InvalidName,
     InvalidPartitions, InvalidPattern, InvalidPermissions, InvalidPosition, InvalidPositions,
-    InvalidTimestamp, LogError, NoteTooLong, RecordTooLarge, StoreError,
+    InvalidTimestamp, LogError, NoteTooLong, Protection, RecordTooLarge, StoreError,
 };

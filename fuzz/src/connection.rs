@@ -156,6 +156,7 @@ pub(crate) fn publish_open() -> PublishOpen {
         content: None,
         partitions: None,
         settings: Settings::default(),
+        required: Settings::default(),
     }
 }
 

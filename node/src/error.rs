@@ -10,6 +10,7 @@ use std::{fmt, io};
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::cursor::InvalidCursorName;
+use netchan_proto::settings::Protection;
 use netchan_proto::types::InvalidName;
 use netchan_proto::wire::GapReason;
 use netchan_proto::{Epoch, ErrorCode, FilterError, Offset, Partitions};
@@ -150,6 +151,11 @@ pub enum ErrorKind {
     MissedDeletions,
     /// The channel has no [index](netchan_proto::Settings::keys) of its keys.
     NoIndex,
+    /// The channel exists without a protection that the sender has asked for. Nothing was sent.
+    Unprotected {
+        /// The first one that it lacks.
+        lacks: Protection,
+    },
 }
 
 impl ErrorKind {
@@ -194,7 +200,8 @@ impl ErrorKind {
             ErrorCode::PERMISSION => ErrorKind::Permission,
             ErrorCode::NO_CHANNEL => ErrorKind::NoChannel,
             ErrorCode::PARTITIONED => ErrorKind::Partitioned { count: 0 },
-            ErrorCode::EXISTS => ErrorKind::Exists,
+            // That is all that can be said of a protection which this version does not know.
+            ErrorCode::EXISTS | ErrorCode::UNPROTECTED => ErrorKind::Exists,
             ErrorCode::SEALED => ErrorKind::Sealed,
             ErrorCode::DELETED => ErrorKind::Deleted,
             ErrorCode::SUPERSEDED => ErrorKind::Superseded,
@@ -317,19 +324,32 @@ impl Error {
             // A peer must not control the terminal.
             what.extend(text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }));
         }
-        // A filter's text has its own column, and a number of partitions is no offset.
-        if let Some(at) = at.filter(|_| !matches!(code, ErrorCode::FILTER | ErrorCode::PARTITIONED)) {
+        // A filter's text has its own column, and the numbers of the other two are no offsets.
+        if let Some(at) = at
+            && !matches!(code, ErrorCode::FILTER | ErrorCode::PARTITIONED | ErrorCode::UNPROTECTED)
+        {
             what.push_str(&format!(" (at offset {at})"));
         }
         let kind = match (ErrorKind::of_code(code), at) {
             (ErrorKind::Partitioned { .. }, Some(at)) => {
                 ErrorKind::Partitioned { count: u16::try_from(at.0).unwrap_or(0) }
             }
+            (kind, Some(at)) if code == ErrorCode::UNPROTECTED => {
+                let lacks = u8::try_from(at.0).ok().and_then(Protection::from_code);
+                lacks.map_or(kind, |lacks| ErrorKind::Unprotected { lacks })
+            }
             (kind, _) => kind,
         };
         let mut error = Error::new(kind, what).of(about).with_cause(ErrorCause::of_code(code, text));
         error.0.retryable |= code.is_retryable();
         error
+    }
+
+    /// The refusal of a sender whose `channel` lacks a protection, for a program that has found that out itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unprotected(lacks: Protection, channel: &netchan_proto::ChannelName) -> Error {
+        Error::from(lacks).of(channel)
     }
 
     /// Puts `about`, a channel or an address, before the text.
@@ -509,6 +529,30 @@ impl From<CursorError> for Error {
             _ => ErrorKind::Io,
         };
         Error::new(kind, error.to_string())
+    }
+}
+
+impl From<Protection> for Error {
+    /// The refusal of a sender whose channel `lacks` this.
+    fn from(lacks: Protection) -> Error {
+        let what = match lacks {
+            Protection::Durability => "has a weaker durability than",
+            Protection::Latest => "does not keep the latest record of each key, which",
+            Protection::Index => "has no index of its keys, which",
+            Protection::Queue => "is not a queue, which",
+            Protection::Hold => "has a smaller hold for cursors than",
+            Protection::KeepBytes => "has a smaller minimum size than",
+            Protection::KeepRecords => "has a smaller minimum of records than",
+            _ => "has less protection than",
+        };
+        let remedy = match lacks {
+            Protection::Durability | Protection::Latest => {
+                "only a new channel can get it: send to another one"
+            }
+            _ => "change its settings",
+        };
+        let text = format!("the existing channel {what} the sender asks for; {remedy}, or ask for less");
+        Error::new(ErrorKind::Unprotected { lacks }, text)
     }
 }
 

@@ -95,6 +95,8 @@ registry! {
     FORGOTTEN = 0x0310;
     /// The channel has no index of its keys.
     NO_INDEX = 0x0311;
+    /// The channel lacks a protection that the publisher requires.
+    UNPROTECTED = 0x0312;
     /// More bytes than the credit allows, or bytes at another position than announced.
     FLOW = 0x0401;
     /// The start position is after the channel's end.

@@ -2,10 +2,13 @@
 //!
 //! This module defines them and their encoding; the store applies them.
 
+mod protection;
+
 use std::fmt;
 use std::num::NonZeroU16;
 use std::time::Duration;
 
+pub use self::protection::Protection;
 use crate::batch::compression::Compression;
 use crate::keys::Keys;
 use crate::limits::MAX_PARTITIONS;
@@ -328,7 +331,15 @@ impl fmt::Debug for Setting {
 /// assert_eq!((options.durability, options.retention.max_bytes), (Durability::Os, Some(1 << 30)));
 /// ```
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Settings(Vec<(Setting, u64)>);
+pub struct Settings(Vec<Entry>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Entry {
+    setting: Setting,
+    value: u64,
+    /// See [`Settings::only_if_new`].
+    only_if_new: bool,
+}
 
 impl Settings {
     /// [`LogOptions::durability`]. Can only be set when the channel is created.
@@ -456,6 +467,29 @@ impl Settings {
         self
     }
 
+    /// Adds the `other` settings. Where both have a value, that of `other` holds.
+    #[must_use]
+    pub fn and(mut self, other: Settings) -> Settings {
+        other.0.into_iter().for_each(|entry| self.insert_entry(entry));
+        self
+    }
+
+    /// Makes the values so far mere defaults. A sender gives them to a channel that it creates, and accepts an existing channel that
+    /// lacks their [`Protection`].
+    #[must_use]
+    pub fn only_if_new(mut self) -> Settings {
+        self.0.iter_mut().for_each(|entry| entry.only_if_new = true);
+        self
+    }
+
+    /// The values that a sender with these settings requires of an existing channel.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn required(&self) -> Settings {
+        let is_required = |entry: &Entry| !entry.only_if_new && Protection::SETTINGS.contains(&entry.setting);
+        Settings(self.0.iter().copied().filter(is_required).collect())
+    }
+
     /// The value of [`keys`](Self::keys), if it is included.
     #[must_use]
     pub fn key_mode(&self) -> Option<Keys> {
@@ -487,13 +521,17 @@ impl Settings {
         self
     }
 
-    /// Keeps the settings ordered by number.
     fn insert(&mut self, setting: Setting, value: u64) {
-        match self.0.binary_search_by_key(&setting, |(setting, _)| *setting) {
-            Ok(at) => self.0[at].1 = value,
+        self.insert_entry(Entry { setting, value, only_if_new: false });
+    }
+
+    /// Keeps the settings ordered by number.
+    fn insert_entry(&mut self, entry: Entry) {
+        match self.0.binary_search_by_key(&entry.setting, |entry| entry.setting) {
+            Ok(at) => self.0[at] = entry,
             Err(at) => {
                 self.0.reserve_exact(1); // most channels have few settings
-                self.0.insert(at, (setting, value));
+                self.0.insert(at, entry);
             }
         }
     }
@@ -502,8 +540,8 @@ impl Settings {
     #[must_use]
     pub fn apply_to(&self, options: &LogOptions) -> LogOptions {
         let mut options = *options;
-        for (setting, value) in &self.0 {
-            let _ = setting.put(*value, &mut options); // validated when it was added
+        for (setting, value) in self.iter() {
+            let _ = setting.put(value, &mut options); // validated when it was added
         }
         options
     }
@@ -511,13 +549,13 @@ impl Settings {
     /// Whether `options` have all these values.
     #[must_use]
     pub fn match_options(&self, options: &LogOptions) -> bool {
-        self.0.iter().all(|(setting, value)| setting.of(options) == *value)
+        self.iter().all(|(setting, value)| setting.of(options) == value)
     }
 
     /// The value of a setting as in frames; `None` if it is not included.
     #[must_use]
     pub fn get(&self, setting: Setting) -> Option<u64> {
-        self.0.iter().find(|(found, _)| *found == setting).map(|(_, value)| *value)
+        self.0.iter().find(|entry| entry.setting == setting).map(|entry| entry.value)
     }
 
     /// Whether there are no settings.
@@ -528,7 +566,7 @@ impl Settings {
 
     /// The settings and their values, ordered by number.
     pub fn iter(&self) -> impl Iterator<Item = (Setting, u64)> {
-        self.0.iter().map(|(setting, value)| (*setting, *value))
+        self.0.iter().map(|entry| (entry.setting, entry.value))
     }
 
     /// Sets a setting to its value in a frame; returns false if the value is invalid.
@@ -544,7 +582,8 @@ impl Settings {
 
 impl From<&LogOptions> for Settings {
     fn from(options: &LogOptions) -> Settings {
-        Settings(Setting::ALL.iter().map(|setting| (*setting, setting.of(options))).collect())
+        let entry = |&setting: &Setting| Entry { setting, value: setting.of(options), only_if_new: false };
+        Settings(Setting::ALL.iter().map(entry).collect())
     }
 }
 

@@ -6,6 +6,7 @@ use std::fmt;
 
 use netchan::{Error, ErrorCause, ErrorKind, host_without_port, missing_port};
 
+use super::protection::with_set_command;
 use crate::terminal::events::{with_node, with_tls_option};
 
 /// What to do about a sealed channel.
@@ -126,6 +127,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             };
             format!("{text}: {how}{}", place.unwrap_or_default())
         }
+        (ErrorKind::Unprotected { .. }, _) => with_set_command(text, error, target),
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
         }

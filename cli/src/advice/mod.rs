@@ -26,6 +26,7 @@ pub(crate) mod latest;
 pub(crate) mod misspelt;
 pub(crate) mod named_fields;
 pub(crate) mod order;
+pub(crate) mod protection;
 pub(crate) mod start;
 pub(crate) mod work;
 

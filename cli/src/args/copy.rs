@@ -12,7 +12,7 @@ const COPY_HELP: &str = "\
 What is copied:
   Payloads, keys, headers, event times, and the codec of typed values. As its own time a record gets the time at which it is copied. A channel that still has its first record \
 gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. Settings are not \
-copied: a new channel gets those of the options, and an existing one keeps its own.
+copied: a new channel gets those of the options, and an existing one keeps its own. The copy is refused if those protect less.
 
 What is not copied:
   Cursors, and how far senders got. A sender that changes to the copy (`send --resume`, `send --follow`, a program with a producer ID) begins \

@@ -23,7 +23,8 @@ pub(crate) async fn create(args: args::Create, status: Status) -> Result<Exit> {
     let settings = args.expiry.added_to(kept_settings::settings(&args.keeping, args.partitions)?);
     let created = match node.create(target.to_string(), settings).await {
         Err(error) if error.kind() == ErrorKind::Exists => {
-            match kept_settings::conflict(&node, &target, &args.keeping, args.partitions, |_| true).await? {
+            let actual = kept_settings::describe(&node, &target, args.partitions).await?;
+            match kept_settings::differing(&target, &args.keeping, &actual, |_| true) {
                 Some(text) => bail!("{text}"),
                 None => return Err(error.into()),
             }

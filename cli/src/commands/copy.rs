@@ -125,7 +125,8 @@ async fn copy_whole(
     args: &args::Copy,
     status: Status,
 ) -> Result<Exit> {
-    match copy(nodes.clone(), from.clone(), to.clone(), args.clone(), status).await {
+    let settings = kept_settings::of_sender(&args.keeping);
+    match copy(nodes.clone(), from.clone(), to.clone(), settings.clone(), args.clone(), status).await {
         Err(error) if error.downcast_ref().is_some_and(|error| has_partitions(error, &from)) => {}
         copied => return copied,
     }
@@ -148,7 +149,14 @@ async fn copy_whole(
         let partition = |target: &Target| -> Result<Target> {
             Ok(Target { remote: target.remote.clone(), name: target.name.with_partition(number)? })
         };
-        copies.spawn(copy(nodes.clone(), partition(&from)?, partition(&to)?, args.clone(), status));
+        copies.spawn(copy(
+            nodes.clone(),
+            partition(&from)?,
+            partition(&to)?,
+            settings.clone(),
+            args.clone(),
+            status,
+        ));
     }
     let mut exit = Exit::Done;
     while let Some(copied) = copies.join_next().await {
@@ -178,12 +186,20 @@ async fn wait_for_node(node: &Node, target: &Target, args: &args::Copy, status: 
     }
 }
 
-async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: Status) -> Result<Exit> {
+async fn copy(
+    nodes: Nodes,
+    from: Target,
+    to: Target,
+    settings: Settings,
+    args: args::Copy,
+    status: Status,
+) -> Result<Exit> {
     let mut limit = timeout(&from, &args);
     let mut exit = Exit::Done;
     let mut options = Options::new(from.clone(), to.clone());
-    (options.follows, options.appends, options.settings) =
-        (args.follow, args.append, args.keeping.settings());
+    options.follows = args.follow;
+    options.appends = args.append;
+    options.settings = settings;
     let (seen, mut events) = mpsc::unbounded_channel();
     let copier = Copier::open(&nodes.source, &nodes.destination, options, |event| {
         let _ = match &event {
@@ -223,17 +239,22 @@ async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -
     let (mut from, mut exit) = (Selection::new(&args.from), Exit::Done);
     (from.follows, from.patience) = (args.follow, args.wait.filter(|wait| !wait.is_zero()));
     from.trailing_cursor.clone_from(&args.cursor);
-    let collector =
-        Collector::open(&nodes.source, &from, &nodes.destination, to.clone(), args.keeping.settings())
-            .await
-            .map_err(with_options)?
-            .appending(args.append)
-            .on_event(|event| {
-                if let Event::Connection(netchan::Event::Lost { why, .. }) = &event {
-                    return status.warn(format_args!("{}: {why}; retrying", args.from));
-                }
-                exit = exit.max(print(event, &args.from, &to, status));
-            });
+    let collector = Collector::open(
+        &nodes.source,
+        &from,
+        &nodes.destination,
+        to.clone(),
+        kept_settings::of_sender(&args.keeping),
+    )
+    .await
+    .map_err(with_options)?
+    .appending(args.append)
+    .on_event(|event| {
+        if let Event::Connection(netchan::Event::Lost { why, .. }) = &event {
+            return status.warn(format_args!("{}: {why}; retrying", args.from));
+        }
+        exit = exit.max(print(event, &args.from, &to, status));
+    });
     let sender = collector.sender().clone();
     let copying = async {
         apply_settings(&nodes.destination, &sender, &to, args, status).await?;

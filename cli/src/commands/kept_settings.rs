@@ -1,8 +1,8 @@
 //! Settings on the command line for a new channel, and how those of an existing one differ from them.
 
 use anyhow::Result;
-use netchan::{Description, ErrorKind, Keys, LogOptions, Node, Partitions, Settings, Target};
-use netchan_proto::settings::Setting;
+use netchan::{Description, Error, ErrorKind, Keys, LogOptions, Node, Partitions, Settings, Target};
+use netchan_proto::settings::{Protection, Setting};
 
 use crate::args::Keeping;
 use crate::commands::retention::{keys, summary};
@@ -19,11 +19,24 @@ pub(crate) fn settings(keeping: &Keeping, partitions: Option<u16>) -> Result<Set
     })
 }
 
+/// The settings for a sender of the command. It requires only those on the command line, since the others are defaults.
+pub(crate) fn of_sender(keeping: &Keeping) -> Settings {
+    let mut settings = keeping.settings().only_if_new();
+    for (option, setting) in OPTIONS {
+        if keeping.has(option)
+            && let Some(value) = settings.get(setting)
+        {
+            let _ = settings.set(setting, value); // it is valid, since it was there
+        }
+    }
+    settings
+}
+
 /// Creates the channel with the settings of the command, or says which options on the command line an existing channel does not
 /// have. Returns whether the node could be reached.
 ///
 /// # Errors
-/// No channel can have these settings.
+/// No channel can have these settings, or the existing one lacks their protection.
 pub(crate) async fn apply(
     node: &Node,
     target: &Target,
@@ -31,48 +44,45 @@ pub(crate) async fn apply(
     partitions: Option<u16>,
     status: Status,
 ) -> Result<bool> {
-    let created = node.create(target.to_string(), settings(keeping, partitions)?).await.map(drop);
-    let differing = match created {
-        Ok(()) => Ok(None),
+    let error = match node.create(target.to_string(), settings(keeping, partitions)?).await {
+        Ok(_) => return Ok(true),
         Err(error) if error.is_retryable() => return Ok(false),
         Err(error) if matches!(error.kind(), ErrorKind::Config | ErrorKind::Denied) => {
             return Err(error.into());
         }
-        // A token without the right to create may still describe a channel that exists.
-        Err(error) if matches!(error.kind(), ErrorKind::Exists | ErrorKind::Permission) => {
-            conflict(node, target, keeping, partitions, |option| keeping.has(option)).await.map_err(|_| error)
-        }
-        Err(error) => Err(error),
+        Err(error) => error,
     };
-    match differing {
-        Ok(None) => {}
-        Ok(Some(conflict)) => status.warn(conflict),
-        Err(_) if keeping.given.is_empty() => {}
+    // A token without the right to create may still describe a channel that exists.
+    if matches!(error.kind(), ErrorKind::Exists | ErrorKind::Permission)
+        && let Ok(actual) = describe(node, target, partitions).await
+    {
+        // The warning would say that the command goes on. An older node would even let it.
+        if let Some(lacks) = Protection::lacking(&of_sender(keeping).required(), &actual.settings) {
+            return Err(Error::unprotected(lacks, &target.name).into());
+        }
+        if let Some(text) = differing(target, keeping, &actual, |option| keeping.has(option)) {
+            status.warn(text);
+        }
+    } else if !keeping.given.is_empty() {
         // Sending reports what prevents it too.
-        Err(error) => status.warn(format_args!("{target}: its settings are not applied: {error:#}")),
+        status.warn(format_args!("{target}: its settings are not applied: {error:#}"));
     }
     Ok(true)
 }
 
-/// Says which options an existing channel does not have, and what to do. `counts` selects options.
+/// Describes the channel, or its first partition.
 ///
 /// # Errors
 /// The node cannot be reached, or does not allow it.
-pub(crate) async fn conflict(
-    node: &Node,
-    target: &Target,
-    keeping: &Keeping,
-    partitions: Option<u16>,
-    counts: impl Fn(&str) -> bool,
-) -> Result<Option<String>> {
+pub(crate) async fn describe(node: &Node, target: &Target, partitions: Option<u16>) -> Result<Description> {
     let name = match partitions {
         Some(_) => Target { name: target.name.with_partition(0)?, ..target.clone() },
         None => target.clone(),
     };
-    Ok(differing(target, keeping, &node.settings(name.to_string()).await?, counts))
+    Ok(node.settings(name.to_string()).await?)
 }
 
-/// Like [`conflict`], for a channel with this description.
+/// Says which options a channel with this description does not have, and what to do. `counts` selects options.
 pub(crate) fn differing(
     target: &Target,
     keeping: &Keeping,

@@ -183,6 +183,7 @@ fn publish(name: &str) -> PublishOpen {
         content: None,
         partitions: None,
         settings: Settings::default(),
+        required: Settings::default(),
     }
 }
 

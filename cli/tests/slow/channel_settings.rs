@@ -398,6 +398,41 @@ fn a_copy_gets_the_settings_of_the_command_and_an_existing_channel_keeps_its_own
 }
 
 #[test]
+fn each_kind_of_sender_is_refused_by_a_channel_that_protects_less() {
+    let dir = channel_app("");
+    std::fs::write(dir.path("lines"), "x\n").unwrap();
+    for channel in ["jobs", "hub/app", "parts --partitions 2"] {
+        dir.run(&format!("create {channel} --durability os")).success();
+    }
+    dir.run_with_stdin("send source --partitions 2 --listen none", b"x\n").success();
+    let (_node, address) = dir.serve("");
+    for (line, text) in [
+        ("send jobs lines --queue".to_owned(), "`netchan set jobs --queue`".to_owned()),
+        (format!("send {address}/jobs lines --keys indexed"), format!("set {address}/jobs --keys indexed")),
+        ("send jobs --follow lines --hold-cursors 1G".into(), "set jobs --hold-cursors SIZE".into()),
+        ("send jobs --delete-key k --least-records 5".into(), "set jobs --least-records RECORDS".into()),
+        ("send parts lines --partitions 2 --queue".into(), "set parts --queue".into()),
+        ("send jobs lines --durability sync".into(), "only a new channel".into()),
+        ("copy app jobs --queue".into(), "set jobs --queue".into()),
+        ("copy source parts --queue".into(), "set parts --queue".into()),
+        ("copy app --all jobs --queue".into(), "set jobs --queue".into()),
+        ("copy app hub/ --queue".into(), "set hub/app --queue".into()),
+    ] {
+        let said = dir.run(&line).code(1).stderr;
+        assert!(said.contains(&text) && !said.contains("not applied"), "{line}: {said}");
+    }
+    for channel in ["jobs", "hub/app", "parts@0", "parts@1"] {
+        assert_eq!(info_of(&dir, channel)["next"], 0, "{channel}");
+    }
+    // A default is only meant for new channels.
+    for line in ["send jobs lines", "copy app hub/"] {
+        let mut command = dir.netchan(line);
+        command.env("NETCHAN_HOLD_CURSORS", "1G").env("NETCHAN_DURABILITY", "sync");
+        dir.spawn_command(command).wait().success();
+    }
+}
+
+#[test]
 fn a_token_without_the_right_to_create_sends_without_a_warning_unless_settings_differ() {
     let (dir, elsewhere) = (channel_app("--keep-age 7d"), TestDir::new());
     std::fs::write(dir.path("owner"), "the owner's").unwrap();

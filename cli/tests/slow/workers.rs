@@ -497,7 +497,7 @@ fn an_operator_moves_a_group_to_a_position_and_readers_stay_refused() {
     let first = dir.run("recv jobs --from earliest -n 1 --json").success().lines().remove(0);
     let first: serde_json::Value = serde_json::from_str(&first).unwrap();
     dir.run(&format!("cursor set jobs workers --from {}", first["position"].as_str().unwrap())).success();
-    for reader in ["recv jobs --no-follow", "load jobs jobs.db", "copy jobs --all all"] {
+    for reader in ["recv jobs --no-follow", "copy jobs hub/", "copy jobs --all all"] {
         let said = dir.run(&format!("{reader} --cursor workers")).code(1).stderr;
         assert!(said.contains("belongs to a group of workers"), "{reader}: {said}");
     }

@@ -8,6 +8,7 @@ pub use netchan_proto::members::{Member, Message as MemberMessage, Timing};
 pub use netchan_proto::partition::InvalidPartitions;
 pub use netchan_proto::permissions::InvalidPermissions;
 pub use netchan_proto::rfc3339::InvalidTimestamp;
+pub use netchan_proto::settings::Protection;
 pub use netchan_proto::types::{InvalidContent, InvalidIdentity, InvalidName, InvalidPosition};
 pub use netchan_proto::wire::{
     Before, Counter, CounterKind, CounterUnit, Counters, CursorInfo, CursorKey, Description, GapReason,

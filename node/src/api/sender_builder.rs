@@ -15,7 +15,7 @@ use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::publisher::{MemoryBudget, Publisher, PublisherOptions, PublisherStream};
 use crate::client::receiver::Wanted;
-use crate::core::channels::warn_of_other_keys;
+use crate::core::channels::check_protection;
 use crate::core::node::agree;
 use crate::driver::route::{Destination, Route, SharedConnector, Wish};
 use crate::driver::{ConnectWith, Connector, NodeRuntime, Runtime};
@@ -27,7 +27,11 @@ use crate::target::Target;
 ///
 /// Durability, interval, retention, expiry, compression and segment size apply if the sender creates the channel,
 /// on this node or on another one; an existing channel keeps its own. The node that has the channel chooses what is
-/// not set here. A node of an older version ignores everything but the durability.
+/// not set here. The calls add to each other, in any order.
+///
+/// The sender is refused with [`ErrorKind::Unprotected`] if an existing channel has less [protection](netchan_proto::settings::Protection) than it
+/// asks for: a weaker durability, no queue, a smaller hold or minimum, or no index. That is checked when it first reaches the
+/// channel, so a later change of the channel does not end it.
 ///
 /// # Examples
 /// This sender creates a channel on another node. The channel keeps its records for a day, and does not wait for syncs.
@@ -101,8 +105,10 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     }
 
     /// When old records are deleted. Default: never, or what the node's settings say.
+    ///
+    /// A field that has its default value leaves what an earlier call has set.
     pub fn retention(self, retention: Retention) -> SenderBuilder<Rt> {
-        self.set(|settings| settings.retention(retention))
+        self.set(|settings| with_retention(settings, retention))
     }
 
     /// Has the node delete the whole channel after this time without use, as [`Settings::expire_idle`] does. The other settings stay
@@ -130,20 +136,9 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         self.set(|settings| settings.segment_bytes(bytes))
     }
 
-    /// The settings of the channel, instead of all that were set before. The number of partitions is ignored:
-    /// see [`partitions`](Self::partitions).
-    ///
-    /// Call it before the methods for single settings. The log has a warning if it drops one of those, or if the channel exists without the
-    /// [keys](Settings::keys) that are asked for. [`Node::create`](crate::Node::create) fails if an existing channel has other settings.
+    /// Adds these settings to those of the other calls. The number of partitions is ignored: see [`partitions`](Self::partitions).
     pub fn settings(self, settings: Settings) -> SenderBuilder<Rt> {
-        for (setting, _) in self.settings.iter().filter(|(setting, _)| settings.get(*setting).is_none()) {
-            tracing::warn!(
-                channel = &*self.text,
-                setting = setting.name(),
-                "settings() drops an earlier option; call it first"
-            );
-        }
-        self.set(|_| settings)
+        self.set(|earlier| earlier.and(settings))
     }
 
     fn set(self, set: impl FnOnce(Settings) -> Settings) -> SenderBuilder<Rt> {
@@ -212,7 +207,7 @@ impl<Rt: Handles> SenderBuilder<Rt> {
     /// # Errors
     /// [`ErrorKind::Target`](crate::ErrorKind::Target) for an invalid target, or an address without a port;
     /// [`ErrorKind::NoChannel`](crate::ErrorKind::NoChannel) if the channel does not exist and is not to be
-    /// created; [`ErrorKind::Config`] for a compression that this program was built without; errors of the
+    /// created; [`ErrorKind::Unprotected`]; [`ErrorKind::Config`] for a compression that this program was built without; errors of the
     /// disk. `send` returns errors of the other node.
     ///
     /// # Cancel safety
@@ -298,7 +293,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     }
                     false => node.existing_log(&name),
                 }?;
-                warn_of_other_keys(&log, &settings);
+                check_protection(&log, &settings.required()).map_err(|error| error.of(&name))?;
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {
                     Some((Err(error), trust)) if !trust || log.content().is_some() => Err(error),
                     _ => Ok(log),
@@ -318,8 +313,13 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 }
                 let (directory, name, connector) =
                     (Arc::clone(&self.runtime.directory), sender.name().clone(), route.connector()?);
-                // Like the log, it creates no channel that was deleted, and has no time limit.
-                let later = SenderBuilder { create: false, give_up: None, ..self };
+                // Like the log, it creates no channel that was deleted, has no time limit, and outlasts a change of settings.
+                let later = SenderBuilder {
+                    create: false,
+                    give_up: None,
+                    settings: self.settings.only_if_new(),
+                    ..self
+                };
                 return Ok(
                     sender.borrowing(&directory, Box::new(move || later.publish(name, &route, connector)))
                 );
@@ -359,6 +359,17 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         self.runtime.publish(stream, connector, route.address());
         publisher
     }
+}
+
+/// A [`Retention`] cannot leave a field out. Those without a choice still override the node's defaults, but not `earlier` ones.
+fn with_retention(mut earlier: Settings, retention: Retention) -> Settings {
+    let unchosen = Settings::default().retention(Retention::default());
+    for (setting, value) in Settings::default().retention(retention).iter() {
+        if earlier.get(setting).is_none() || unchosen.get(setting) != Some(value) {
+            let _ = earlier.set(setting, value); // it comes from other settings, so it is valid
+        }
+    }
+    earlier
 }
 
 impl<Rt: Runtime> fmt::Debug for SenderBuilder<Rt> {

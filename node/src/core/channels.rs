@@ -1,6 +1,6 @@
 //! Creating channels, changing their settings, and deleting their oldest records. All of it may block on the disk.
 
-use netchan_proto::settings::Setting;
+use netchan_proto::settings::{Protection, Setting};
 use netchan_proto::wire::{Before, Description, SettingsChange, Truncate};
 use netchan_proto::{ChannelName, Keys, LogOptions, Offset, Partitions, Settings, Start};
 use netchan_store::{ChannelSettings, Log};
@@ -218,9 +218,11 @@ pub(crate) fn settings(log: &Log) -> Result<ChannelSettings, Error> {
     log.settings().map_err(|error| Error::from(error).of(log.name()))
 }
 
-/// Warns if a sender asks for an index or a cleaning that its existing channel does not have.
-pub(crate) fn warn_of_other_keys(log: &Log, asked: &Settings) {
-    if let Some(asked) = asked.key_mode().filter(|asked| asked.code() > log.keys().code()) {
-        tracing::warn!(channel = %log.name(), %asked, has = %log.keys(), "the channel exists, and keeps its own setting for keys");
+/// Refuses a sender whose channel lacks a protection that it has `required`. Blocks.
+pub(crate) fn check_protection(log: &Log, required: &Settings) -> Result<(), Error> {
+    if required.is_empty() {
+        return Ok(());
     }
+    let actual = Settings::from(&log.settings()?.options).keys(log.keys());
+    Protection::lacking(required, &actual).map_or(Ok(()), |lacks| Err(lacks.into()))
 }

@@ -13,6 +13,7 @@ pub(super) fn error_frame(error: impl Into<Error>) -> ErrorFrame {
     let retryable = frame.retryable || error.is_retryable() || error.kind() == ErrorKind::Poisoned;
     let at = match error.kind() {
         ErrorKind::Partitioned { count } => Some(Offset(count.into())),
+        ErrorKind::Unprotected { lacks } => Some(Offset(lacks.code().into())),
         _ => frame.at,
     };
     ErrorFrame { retryable, at, ..frame }
@@ -39,6 +40,7 @@ fn code_of(kind: ErrorKind) -> ErrorCode {
         ErrorKind::Unsupported => ErrorCode::UNSUPPORTED,
         ErrorKind::NoChannel => ErrorCode::NO_CHANNEL,
         ErrorKind::Partitioned { .. } => ErrorCode::PARTITIONED,
+        ErrorKind::Unprotected { .. } => ErrorCode::UNPROTECTED,
         ErrorKind::Exists => ErrorCode::EXISTS,
         ErrorKind::Auth => ErrorCode::AUTH_FAILED,
         ErrorKind::Denied | ErrorKind::Config => ErrorCode::DENIED,

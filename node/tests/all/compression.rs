@@ -245,6 +245,7 @@ fn a_publisher_creates_no_channel_with_a_compression_that_the_node_lacks() {
             content: None,
             partitions: None,
             settings: Settings::default().compression(Compression::Zstd),
+            required: Settings::default(),
         };
         let id = link.peer.publish_open(&open).unwrap();
         link.pump();

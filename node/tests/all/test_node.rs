@@ -382,6 +382,7 @@ impl<M: Machine> Link<M> {
             content: None,
             partitions: None,
             settings: Settings::default(),
+            required: Settings::default(),
         };
         let id = self.peer.publish_open(&open).unwrap();
         self.pump();

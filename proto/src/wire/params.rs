@@ -2,8 +2,8 @@
 //!
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
-//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`], [`APPENDS`], [`CODECS`], [`KEY_CONDITIONS`] and
-//! [`KEYS_UNCHANGED`].
+//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`], [`APPENDS`], [`CODECS`], [`KEY_CONDITIONS`],
+//! [`KEYS_UNCHANGED`] and [`REQUIRED`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
@@ -54,6 +54,10 @@ const KEY_CONDITIONS: u16 = 0x0019;
 /// The positions since which the keys of an append must be unchanged. In APPEND. It is critical, since a node that skipped it would store
 /// the records in any case.
 const KEYS_UNCHANGED: u16 = CRITICAL | 0x001A;
+
+/// The settings whose protection the channel must have. In PUBLISH_OPEN. It is not critical, since an older node would then refuse
+/// all such publishers, also where it creates their channel.
+const REQUIRED: u16 = 0x001B;
 
 /// The parameters of SERVES.
 #[derive(Debug, Default)]
@@ -192,17 +196,30 @@ pub(super) fn params_with_content(input: &[u8]) -> Parsed<'_, ChannelParams> {
     Ok((input, params))
 }
 
-/// Like [`params_with_content`], but also returns the settings in PUBLISH_OPEN.
-pub(super) fn publish_open_params(input: &[u8]) -> Parsed<'_, (ChannelParams, Settings)> {
-    let (mut params, mut found) = (ChannelParams::default(), None);
+/// The parameters of PUBLISH_OPEN.
+#[derive(Debug, Default)]
+pub(super) struct PublishOpenParams {
+    pub(super) channel: ChannelParams,
+    pub(super) settings: Option<Settings>,
+    pub(super) required: Option<Settings>,
+}
+
+/// Like [`params`], but returns those of PUBLISH_OPEN.
+pub(super) fn publish_open_params(input: &[u8]) -> Parsed<'_, PublishOpenParams> {
+    let mut params = PublishOpenParams::default();
     let (input, ()) = walk(input, |id, bytes| match id {
-        SETTINGS => match settings(bytes, Unknown::Refused)? {
-            ([], settings) => once(&mut found, settings, "settings"),
-            _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
-        },
-        _ => params.see(id, bytes),
+        SETTINGS => once(&mut params.settings, only_settings(bytes)?, "settings"),
+        REQUIRED => once(&mut params.required, only_settings(bytes)?, "required settings"),
+        _ => params.channel.see(id, bytes),
     })?;
-    Ok((input, (params, found.unwrap_or_default())))
+    Ok((input, params))
+}
+
+fn only_settings(bytes: &[u8]) -> Result<Settings, nom::Err<FieldError>> {
+    match settings(bytes, Unknown::Refused)? {
+        ([], settings) => Ok(settings),
+        _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
+    }
 }
 
 impl ChannelParams {
@@ -293,13 +310,15 @@ pub(super) fn put_partitions(partitions: Option<Partitions>, out: &mut Vec<u8>) 
     }
 }
 
-/// Appends the settings of a channel to create, if there are any.
-pub(super) fn put_new_settings(settings: &Settings, out: &mut Vec<u8>) {
-    if !settings.is_empty() {
-        let mut value = Vec::new();
-        put_settings(settings, &mut value);
-        out.u16(SETTINGS);
-        out.bytes16(&value);
+/// Appends the settings of a channel to create, and those that are required of an existing one, as far as there are any.
+pub(super) fn put_publish_settings(new: &Settings, required: &Settings, out: &mut Vec<u8>) {
+    for (id, settings) in [(SETTINGS, new), (REQUIRED, required)] {
+        if !settings.is_empty() {
+            let mut value = Vec::new();
+            put_settings(settings, &mut value);
+            out.u16(id);
+            out.bytes16(&value);
+        }
     }
 }
 

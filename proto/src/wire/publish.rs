@@ -5,7 +5,7 @@ use nom::number::complete::{le_u8, le_u64};
 
 use super::params::{
     ChannelParams, KnownProducers, PublishParams, publish_open_params, publish_params, put_content,
-    put_known_producers, put_new_settings, put_partitions,
+    put_known_producers, put_partitions, put_publish_settings,
 };
 use super::parse::{Parsed, Put, array, bytes16, durability, epoch, invalid, log, maybe_offset, name, zeros};
 use crate::limits::MAX_NOTE;
@@ -30,6 +30,8 @@ pub struct PublishOpen {
     pub partitions: Option<Partitions>,
     /// Settings of a new channel; the node chooses the others. `durability` and `partitions` override theirs.
     pub settings: Settings,
+    /// The node refuses the stream if the channel lacks the [protection](crate::settings::Protection) of these settings.
+    pub required: Settings,
 }
 
 /// The flag that asks to create the channel.
@@ -53,12 +55,18 @@ impl PublishOpen {
         let (input, ()) = zeros::<2>(input)?;
         let (input, producer) = array(input)?;
         let (input, name) = name(input)?;
-        let (input, (ChannelParams { content, partitions }, settings)) = publish_open_params(input)?;
+        let (input, params) = publish_open_params(input)?;
+        let ChannelParams { content, partitions } = params.channel;
+        let settings = params.settings.unwrap_or_default();
+        let required = params.required.unwrap_or_default();
         if partitions.is_some() && name.partition().is_none() {
             return invalid("partitions");
         }
         let (create, producer) = (flags & FLAG_CREATE != 0, ProducerId(producer));
-        Ok((input, PublishOpen { name, create, durability, producer, content, partitions, settings }))
+        Ok((
+            input,
+            PublishOpen { name, create, durability, producer, content, partitions, settings, required },
+        ))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -69,7 +77,7 @@ impl PublishOpen {
         out.bytes8(self.name.as_str().as_bytes());
         put_content(self.content.as_ref(), out);
         put_partitions(self.partitions, out);
-        put_new_settings(&self.settings, out);
+        put_publish_settings(&self.settings, &self.required, out);
     }
 }
 

@@ -60,6 +60,7 @@ fn publish_open() -> PublishOpen {
         content: None,
         partitions: None,
         settings: Settings::default(),
+        required: Settings::default(),
     }
 }
 

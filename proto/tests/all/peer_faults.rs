@@ -210,6 +210,7 @@ fn publishing_is_checked_for_position_and_credit() {
             content: None,
             partitions: None,
             settings: Settings::default(),
+            required: Settings::default(),
         };
         let stream = pair.dialler.publish_open(&open).unwrap();
         pair.run();

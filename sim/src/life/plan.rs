@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netchan_proto::Settings;
+
 use super::SECOND;
-use super::families::{Family, Setup};
+use super::families::{Family, Giver, Setup};
 use super::keys::KeyPlan;
 use crate::rng::Rng;
 use crate::runtime::Machine;
@@ -337,6 +339,16 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// The settings of a family's senders. They require their protection, unless the operator may take it away.
+    pub(super) fn of_senders(&self, family: Family) -> Settings {
+        let settings = self.families[&family].given_by(Giver::Creator);
+        if self.may_lower_protection() { settings.only_if_new() } else { settings }
+    }
+
+    pub(super) fn may_lower_protection(&self) -> bool {
+        self.orders.iter().any(|order| matches!(order, Order::Set | Order::SwitchIndex))
+    }
+
     pub(super) fn new(seed: u64) -> Plan {
         Plan::draw(seed, seed % GROWTH_EVERY == 99) // the first hundred seeds run in CI
     }

@@ -4,7 +4,9 @@
 use std::pin::Pin;
 
 use futures_sink::Sink;
-use netchan_tokio::{Error, ErrorKind, Note, ProducerId, Start, Worker};
+use netchan_tokio::{
+    Durability, Error, ErrorKind, Keys, Note, ProducerId, Protection, Retention, Settings, Start, Worker,
+};
 
 use crate::handle::{Handle, KINDS, key, refusal, with};
 use crate::place::{Cell, NAME, PATIENCE, Place, reach, row, row_of};
@@ -281,6 +283,57 @@ fn a_replay_of_a_missing_channel_does_not_wait() {
                 .await
         };
         assert_eq!(refusal(replay.await), ErrorKind::NoChannel);
+        Ok(())
+    });
+}
+
+/// NC-PUB-070
+#[test]
+fn a_sender_is_refused_if_its_channel_lacks_the_protection_that_it_asks_for() {
+    row(async |cell| {
+        let send = async |settings: Settings| {
+            let handle = Handle::open(cell.sender().settings(settings), cell.kind).await?;
+            handle.send(0..1).await?;
+            handle.flush().await
+        };
+        let queue = Settings::default().retention(Retention::queue());
+        for (settings, lacks) in [
+            (queue.clone(), Protection::Queue),
+            (Settings::default().hold_cursors(Some(1 << 30)), Protection::Hold),
+            (Settings::default().durability(Durability::Sync), Protection::Durability),
+            (Settings::default().keys(Keys::Indexed), Protection::Index),
+        ] {
+            assert_eq!(refusal(send(settings).await), ErrorKind::Unprotected { lacks });
+        }
+        if !cell.kind.has_partitions && !cell.kind.is_typed {
+            let call = async { cell.sender().settings(queue.clone()).open().await?.call("0").await };
+            assert_eq!(refusal(call.await), ErrorKind::Unprotected { lacks: Protection::Queue });
+        }
+        assert!(cell.stored().await?.is_empty());
+        send(queue.only_if_new().durability(Durability::Os).max_records(Some(1000))).await?;
+        assert_eq!(cell.stored().await?, [0]);
+        Ok(())
+    });
+}
+
+/// NC-PUB-071
+#[test]
+fn a_sender_goes_on_after_an_operator_has_taken_its_protection_away() {
+    row_of(&KINDS[..1], async |cell| {
+        let hold = async |cell: &Cell, hold| {
+            let operator = cell.operator().await?;
+            operator.change(NAME, Settings::default().hold_cursors(hold)).await?;
+            operator.shutdown(PATIENCE).await
+        };
+        hold(cell, Retention::QUEUE).await?;
+        let handle = Handle::open(cell.sender().retention(Retention::queue()), cell.kind).await?;
+        handle.send(0..1).await?;
+        handle.flush().await?;
+        hold(cell, None).await?;
+        cell.kill_holder();
+        handle.send(1..2).await?;
+        handle.flush().await?;
+        assert_eq!(cell.stored().await?, [0, 1]);
         Ok(())
     });
 }

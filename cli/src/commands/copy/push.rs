@@ -7,7 +7,9 @@ use anyhow::{Result, bail};
 use netchan::{Error, ErrorCause, ErrorKind, PushBuilder, parse_names};
 
 use super::SHUTDOWN;
+use crate::advice::protection::with_set_command;
 use crate::args;
+use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::exit::Exit;
 use crate::open_nodes;
@@ -40,7 +42,7 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         .push(&args.from, &args.to)
         .follow(args.follow)
         .append(args.append)
-        .settings(args.keeping.settings());
+        .settings(kept_settings::of_sender(&args.keeping));
     let push = args.cursor.iter().fold(push, |push, cursor| push.cursor(cursor.as_str()));
     let push = push.on_error(move |error| {
         let mut gravest = gravest.lock().unwrap_or_else(PoisonError::into_inner);
@@ -80,6 +82,7 @@ fn with_advice(error: Error, appends: bool) -> anyhow::Error {
         ErrorKind::Permission if !appends => {
             anyhow::anyhow!("{error}; with --append, publish and create are enough")
         }
+        ErrorKind::Unprotected { .. } => anyhow::anyhow!(with_set_command(error.to_string(), &error, None)),
         _ => error.into(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use netchan::{Event, LogId, Sender};
 use tokio::sync::{SetOnce, mpsc, watch};
@@ -21,6 +21,7 @@ pub(super) struct Connections {
     lost: watch::Receiver<Option<usize>>,
     log: watch::Sender<Option<LogId>>,
     has_failed: Arc<SetOnce<()>>,
+    has_local: Arc<AtomicBool>,
 }
 
 /// The events that stand for all connections: those of one that is lost, or else those of the first.
@@ -44,6 +45,7 @@ impl Connections {
                 lost: seen,
                 log: watch::Sender::default(),
                 has_failed: Arc::default(),
+                has_local: Arc::default(),
             },
             Events { all, lost, passed_over: None },
         )
@@ -59,6 +61,11 @@ impl Connections {
         *self.log.subscribe().wait_for(Option::is_some).await.ok()?
     }
 
+    /// Returns true if the channel has accepted one of the senders.
+    pub(super) fn is_accepted(&self) -> bool {
+        self.has_local.load(Ordering::Relaxed) || self.log.borrow().is_some()
+    }
+
     /// Waits until a connection is lost or cannot be made. Cancel safe.
     pub(super) async fn first_failure(&self) {
         self.has_failed.wait().await;
@@ -66,7 +73,9 @@ impl Connections {
 
     /// Takes the events of a sender, if it has a connection, until it ends.
     pub(super) fn add(&self, sender: &Sender) {
-        let Some(publisher) = sender.publisher() else { return };
+        let Some(publisher) = sender.publisher() else {
+            return self.has_local.store(true, Ordering::Relaxed);
+        };
         let (events, all, opened) = (publisher.events(), self.events.clone(), self.log.clone());
         let has_failed = Arc::clone(&self.has_failed);
         let number = self.count.fetch_add(1, Ordering::Relaxed);

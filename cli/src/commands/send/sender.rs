@@ -12,6 +12,7 @@ use netchan_proto::ProducerId;
 
 use super::connections::Connections;
 use crate::args;
+use crate::commands::kept_settings;
 use crate::connect::via;
 
 /// The channel that the command sends to.
@@ -30,7 +31,12 @@ impl Channel<'_> {
     /// It could not be opened.
     pub(super) async fn open(&self, producer: Option<ProducerId>) -> Result<ChannelSender> {
         let Channel { node, args, target, connections } = *self;
-        let mut builder = node.sender(target.to_string()).settings(args.keeping.settings());
+        let mut settings = kept_settings::of_sender(&args.keeping);
+        if connections.is_accepted() {
+            // The sender of a file that appears later must not end the run because an operator has changed the channel.
+            settings = settings.only_if_new();
+        }
+        let mut builder = node.sender(target.to_string()).settings(settings);
         if let Some(producer) = producer {
             builder = builder.producer(producer);
         }

@@ -9,6 +9,8 @@ pub(super) const USES: &[Use] = &[
     of(&["send"], "send to an address", remote),
     of(&["send"], "send a line without a key", without_key),
     of(&["send"], "send --delay", delayed),
+    of(&["send"], "send --queue", |world| protected(world, "--queue", ".retention.queue")),
+    of(&["send"], "send --keys indexed", |world| protected(world, "--keys indexed", r#".keys != "none""#)),
     of(&["send"], "send --resume", resumed),
     of(&["send"], "send --follow", followed),
     of(&["send"], "send --delete-key", deletion),
@@ -44,6 +46,13 @@ fn without_key(world: &mut World) -> Outcome {
 fn delayed(world: &mut World) -> Outcome {
     let records = [world.draft("eve")];
     world.store(&records, &format!("{} | netchan send x $SPLIT -K ' ' --delay 1ms", print_lines(&records)))
+}
+
+/// The records are stored only in a channel that has the protection of `option`, as the filter `has` tells.
+fn protected(world: &mut World, option: &str, has: &str) -> Outcome {
+    let records = [world.draft("eve")];
+    world.store(&records, &format!("{} | netchan send x $SPLIT -K ' ' {option}", print_lines(&records)))?;
+    world.must(&format!("is x '.each[0] // . | {has}'")).map(drop)
 }
 
 fn resumed(world: &mut World) -> Outcome {

@@ -50,8 +50,9 @@ class SenderBase(Handle[PublisherSession]):
     ) -> None:
         """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created.
 
-        A new channel gets `durability` and `settings`; an existing one keeps its own. With `json`, each
-        payload is a value that is sent as JSON, and the channel declares that format.
+        A new channel gets `durability` and `settings`; an existing one keeps its own, and refuses the
+        sender with `Code.UNPROTECTED` if those protect less. With `json`, each payload is a value that is
+        sent as JSON, and the channel declares that format.
         """
         self._json = json
         endpoint = Endpoint(target, options)

@@ -46,7 +46,7 @@ pub struct Options {
     pub follows: bool,
     /// Accepts a destination that has other records. Off by default.
     pub appends: bool,
-    /// The settings of the destination, if that is created.
+    /// The settings of the destination, if that is created. An existing one must have their [protection](netchan::errors::Protection).
     pub settings: Settings,
 }
 

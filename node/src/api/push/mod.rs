@@ -104,9 +104,10 @@ impl<Rt: Runtime> PushBuilder<Rt> {
         self
     }
 
-    /// Sets the settings of the channels that it creates. By default the hub chooses them.
+    /// Adds settings of the channels that it creates. By default the hub chooses them. An existing copy that lacks their protection is
+    /// refused with [`ErrorKind::Unprotected`].
     pub fn settings(mut self, settings: Settings) -> PushBuilder<Rt> {
-        self.options.settings = settings;
+        self.options.settings = self.options.settings.and(settings);
         self
     }
 

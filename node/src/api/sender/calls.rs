@@ -51,11 +51,11 @@ impl Callers {
         let clock = Box::new(move || node.clock());
         let (runtime, name) = (Arc::clone(runtime), name.clone());
         let start: StartCaller = Box::new(move |group| {
+            let queue = CallQueue::new(name.clone(), runtime.node().seed());
             let connector = match &publisher {
-                Some(publisher) => after_open::<Rt>(publisher.clone(), connector()?),
+                Some(publisher) => after_open::<Rt>(publisher.clone(), Arc::clone(&queue), connector()?),
                 None => connector()?,
             };
-            let queue = CallQueue::new(name.clone(), runtime.node().seed());
             let call = wire::Call { name: name.clone(), group, credit: CREDIT_WINDOW };
             let role = CallerRole { call, queue: Arc::clone(&queue) };
             let client = JobClient::new(&runtime.node(), role, name.clone(), content.clone(), None)
@@ -79,13 +79,23 @@ impl Callers {
 
 /// Connects once the publisher has opened the channel. A call that overtook it would find no channel, or store a record before
 /// the content is declared.
-fn after_open<Rt: Runtime>(publisher: Publisher, connector: Connector<Rt::Stream>) -> Connector<Rt::Stream> {
+fn after_open<Rt: Runtime>(
+    publisher: Publisher,
+    queue: Arc<CallQueue>,
+    connector: Connector<Rt::Stream>,
+) -> Connector<Rt::Stream> {
     let connector = Arc::new(Mutex::new(connector));
     Box::new(move || {
         let (opened, connector) = (publisher.producer(), Arc::clone(&connector));
+        let queue = Arc::clone(&queue);
         Box::pin(async move {
-            // If the publisher's error also concerns calls, the node tells the caller.
-            let _ = opened.await;
+            // If another error of the publisher also concerns calls, the node tells the caller. But it does not know what a caller requires.
+            if let Err(error) = opened.await
+                && matches!(error.kind(), ErrorKind::Unprotected { .. })
+            {
+                queue.end(&error);
+                queue.begin_close();
+            }
             let connecting = lock(&connector)();
             connecting.await
         })

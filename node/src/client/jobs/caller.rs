@@ -182,6 +182,19 @@ impl CallQueue {
         Poll::Pending
     }
 
+    /// Fails all calls, also later ones. The first reason holds.
+    pub(crate) fn end(&self, why: &Error) {
+        let mut state = lock(&self.state);
+        state.ended.get_or_insert_with(|| why.clone());
+        state.to_store.clear();
+        state.in_memory.clear();
+        let calls = std::mem::take(&mut state.waiting);
+        let waiting = std::mem::take(&mut state.waiting_for_workers);
+        drop(state);
+        calls.into_values().for_each(|call| call.reply.send(Err(why.clone())));
+        waiting.into_iter().for_each(Waker::wake);
+    }
+
     fn finish_call(&self, number: u64, result: Result<Record, Error>) {
         let call = lock(&self.state).take(number);
         if let Some(call) = call {
@@ -339,15 +352,7 @@ impl Role for CallerRole {
 
     fn finish(&mut self, why: Option<Error>) {
         let why = why.unwrap_or_else(|| Error::new(ErrorKind::Closed, "the caller has ended"));
-        let mut state = lock(&self.queue.state);
-        state.ended = Some(why.clone());
-        state.to_store.clear();
-        state.in_memory.clear();
-        let calls = std::mem::take(&mut state.waiting);
-        let waiting = std::mem::take(&mut state.waiting_for_workers);
-        drop(state);
-        calls.into_values().for_each(|call| call.reply.send(Err(why.clone())));
-        waiting.into_iter().for_each(Waker::wake);
+        self.queue.end(&why);
     }
 
     fn is_done(&self) -> bool {

@@ -14,7 +14,7 @@ pub struct PublisherOptions {
     pub create: bool,
     /// The durability of a channel that is created. Default: the node's.
     pub durability: Option<Durability>,
-    /// The other settings of a channel that is created. Default: the node's. A node of an older version ignores them.
+    /// The other settings of a channel that is created. Default: the node's. An existing channel must have their protection.
     pub settings: Settings,
     /// The producer's identity: random, or that of an earlier run to continue.
     pub producer: ProducerId,

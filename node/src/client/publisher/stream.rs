@@ -83,7 +83,9 @@ impl PublisherStream {
         let is_fixed = options.max_unacknowledged != netchan_proto::client::Publisher::MAX_UNACKNOWLEDGED;
         let next = if resume { None } else { Some(0) };
         let queue = Arc::new(SendQueue::new(name.clone(), producer, next, options.max_unacknowledged));
-        let open = PublishOpen { name, create, durability, producer, content, partitions, settings };
+        let required = settings.required();
+        let open =
+            PublishOpen { name, create, durability, producer, content, partitions, settings, required };
         let stream = PublisherStream {
             queue: Arc::clone(&queue),
             publication: Publication::new(open, resume),

@@ -38,6 +38,7 @@ impl Gateway {
             content: None,
             partitions: None,
             settings,
+            required: Settings::default(),
         };
         let Claimed { log, claim, opened, .. } = claim(&self.0, &open, 0, &Permissions::ALL.into())
             .map_err(|error| Error::refusal(error.code, error.at, &error.text, &open.name))?;

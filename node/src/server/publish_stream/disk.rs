@@ -7,7 +7,7 @@ use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, Publish
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
 
-use crate::core::channels::warn_of_other_keys;
+use crate::core::channels::check_protection;
 use crate::core::node::{NodeCore, agree};
 use crate::core::options::check_compression;
 use crate::error::Error;
@@ -62,7 +62,7 @@ pub(in crate::server) fn claim(
             }
         }
     };
-    warn_of_other_keys(&log, &open.settings);
+    check_protection(&log, &open.required)?;
     if let Some(content) = &open.content {
         agree(&log, content).map_err(error_frame)?;
     }

@@ -15,6 +15,7 @@ fn publish(link: &mut Link, channel: &str, create: bool, partitions: Option<u16>
         content: None,
         partitions: partitions.map(|count| Partitions::new(count).unwrap()),
         settings: Settings::default(),
+        required: Settings::default(),
     };
     let id = link.peer.publish_open(&open).unwrap();
     link.pump();

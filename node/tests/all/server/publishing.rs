@@ -207,6 +207,7 @@ fn a_publisher_creates_the_channel_with_the_requested_durability() {
         content: None,
         partitions: None,
         settings: Settings::default(),
+        required: Settings::default(),
     };
     let refused = link.peer.publish_open(&open).unwrap();
     link.pump();
@@ -242,6 +243,7 @@ fn a_publisher_creates_the_channel_with_its_settings_and_the_node_chooses_the_ot
         content: None,
         partitions: None,
         settings: asked,
+        required: Settings::default(),
     };
     link.peer.publish_open(&open).unwrap();
     let parted = PublishOpen { name: name("parts@1"), partitions: Partitions::new(3).ok(), ..open.clone() };

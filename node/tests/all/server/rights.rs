@@ -124,6 +124,7 @@ fn rows() -> Vec<Row> {
                 content: None,
                 partitions: None,
                 settings: Settings::default(),
+                required: Settings::default(),
             };
             peer.publish_open(&open).unwrap()
         }),

@@ -101,6 +101,7 @@ impl Publisher {
             content: None,
             partitions: None,
             settings: Settings::default(),
+            required: Settings::default(),
         };
         Publisher::with(open, false, Publisher::MAX_UNACKNOWLEDGED)
     }

@@ -155,6 +155,7 @@ fn the_records_of_another_run_do_not_pass_for_an_append() {
             content: None,
             partitions: None,
             settings: netchan_proto::Settings::default(),
+            required: netchan_proto::Settings::default(),
         };
         script.client = Publisher::with(open, true, Publisher::MAX_UNACKNOWLEDGED);
         script.reopen(0, "").unwrap();

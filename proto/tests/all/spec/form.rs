@@ -172,6 +172,7 @@ fn plain(debug: &str) -> String {
         .replace(", digest: None", "")
         .replace(", partitions: None", "")
         .replace(", settings: {}", "")
+        .replace(", required: {}", "")
         .replace(", defaults: None", "")
         .replace(", known: None", "")
         .replace(", appends: false", "")

@@ -115,6 +115,7 @@ fn the_settings_parameter_is_validated() {
         content: None,
         partitions: None,
         settings: Settings::default(),
+        required: Settings::default(),
     };
     let plain = frame(&Message::PublishOpen(open.clone())).1;
     let param = |value: &[u8]| [&[0x13, 0, value.len() as u8, 0], value].concat();
@@ -126,8 +127,12 @@ fn the_settings_parameter_is_validated() {
         (error.code(), error.ends_stream_only())
     };
     let settings = Settings::default().max_records(Some(5));
-    let expected = Message::PublishOpen(PublishOpen { settings, ..open });
     let good = with(&[(9, 5)]);
+    let required = [&[0x1b], &good[1..]].concat();
+    let expected = Message::PublishOpen(PublishOpen { required: settings.clone(), ..open.clone() });
+    assert_eq!(read(&[&required]), Ok(expected));
+    assert_eq!(refused(&[&required, &required]), (ErrorCode::MALFORMED, false), "twice");
+    let expected = Message::PublishOpen(PublishOpen { settings, ..open });
     assert_eq!(read(&[&good]), Ok(expected));
     assert_eq!(refused(&[&good, &good]), (ErrorCode::MALFORMED, false), "twice");
     let longer = param(&[&said(&[(9, 5)])[2..], &[0]].concat());

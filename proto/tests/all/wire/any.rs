@@ -285,19 +285,23 @@ fn publishing() -> BoxedStrategy<Message> {
             any::<[u8; 16]>(),
             content(),
             partitions(),
+            settings(),
             settings()
         )
-            .prop_map(|(name, create, durability, producer, content, partitions, settings)| {
-                Message::PublishOpen(PublishOpen {
-                    settings,
-                    partitions: partitions.filter(|_| name.partition().is_some()),
-                    name,
-                    create,
-                    durability,
-                    producer: ProducerId(producer),
-                    content,
-                })
-            }),
+            .prop_map(
+                |(name, create, durability, producer, content, partitions, settings, required)| {
+                    Message::PublishOpen(PublishOpen {
+                        settings,
+                        required,
+                        partitions: partitions.filter(|_| name.partition().is_some()),
+                        name,
+                        create,
+                        durability,
+                        producer: ProducerId(producer),
+                        content,
+                    })
+                }
+            ),
         (log(), epoch(), durability(), number(), number(), note(), partitions(), known()).prop_map(
             |(log, epoch, durability, next_sequence, credit, note, partitions, known)| Message::PublishOpened(
                 PublishOpened { partitions, known, log, epoch, durability, next_sequence, credit, note }

@@ -38,6 +38,7 @@ fn bare(mut message: Message) -> Message {
         Message::Seeked(seeked) => (seeked.opened.content, seeked.opened.partitions) = (None, None),
         Message::PublishOpen(open) => {
             (open.content, open.partitions, open.settings) = (None, None, Settings::default());
+            open.required = Settings::default();
         }
         Message::PublishOpened(opened) => (opened.partitions, opened.known) = (None, None),
         Message::Serves(serves) => (serves.appends, serves.key_conditions) = (false, false),

@@ -158,10 +158,13 @@ impl Run {
 
     /// Returns a builder with the settings that the creator of this channel gives.
     pub(in crate::life) fn sender(&self, channel: &str) -> SenderBuilder<Sim> {
-        let settings = self.life.plan.families[&Family::of(channel)].given_by(Giver::Creator);
+        let settings = self.life.plan.of_senders(Family::of(channel));
         let values = settings.apply_to(&LogOptions::default());
-        // Only `settings` can give a date or an index.
-        let is_whole = settings.expires_at().is_some() || settings.key_mode().is_some() || chance(50);
+        // Only `settings` can give a date, an index or mere defaults.
+        let is_whole = settings.expires_at().is_some()
+            || settings.key_mode().is_some()
+            || chance(50)
+            || self.life.plan.may_lower_protection();
         let gives = |setting| !is_whole && settings.get(setting).is_some();
         options! { self.life, self.node.sender(self.target(channel));
             settings(settings.clone()) if is_whole;

@@ -7,7 +7,7 @@ use netchan_proto::{Position, ProducerId};
 use super::{GIVE_UP, Outcome};
 use crate::life::SECOND;
 use crate::life::coverage::{chance, options};
-use crate::life::families::{Family, Giver};
+use crate::life::families::Family;
 use crate::life::ledger::Witness;
 use crate::life::plan::{Flow, HUB};
 use crate::life::program::Run;
@@ -89,7 +89,7 @@ impl Run {
             follow(reading.follows);
             append(true) if chance(50);
             cursor(Flow::Push.cursor()) if reading.has_cursor;
-            settings(plan.families[&Family::Copies].given_by(Giver::Creator));
+            settings(plan.of_senders(Family::Copies));
             give_up_after(GIVE_UP) if chance(15);
             on_error(listener);
         };

@@ -11,7 +11,7 @@ from .connection import Connection
 from .fields import encode_channel, encode_cursor
 from .frames import Frame, Numbers, PublishOpened, Type, unexpected
 from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
-from .settings import Settings, checked, encode_opening
+from .settings import Settings, checked, encode_opening, encode_required
 from .stream import WINDOW, Stream
 
 MAX_CALLS = 16_384
@@ -56,7 +56,7 @@ class CallerSession(MessageSession):
                 raise ValueError("a caller cannot create partitions")
             # Only PUBLISH_OPEN can declare a content.
             opening = encode_opening(channel, 2 * identity.to_bytes(8), create, None, settings, json)
-            self._request(Type.PUBLISH_OPEN, opening)
+            self._request(Type.PUBLISH_OPEN, opening + encode_required(None, settings))
         elif create:
             self._request(Type.CREATE, encode_channel(channel) + bytes(1))  # no settings
 

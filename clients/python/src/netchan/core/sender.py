@@ -11,7 +11,7 @@ from .connection import Connection
 from .fields import NO_OFFSET, encode_channel
 from .frames import Frame, Numbers, PublishOpened, Type, Why, unexpected
 from .session import Request, Session
-from .settings import DURABILITIES, Settings, encode_opening
+from .settings import DURABILITIES, Settings, encode_opening, encode_required
 from .settings import Durability as Durability
 from .stream import Stream
 
@@ -44,6 +44,7 @@ class SenderSession(Session):
         super().__init__()
         self._channel, self._producer = encode_channel(channel), producer
         self._opening = encode_opening(channel, producer, create, durability, settings or Settings(), json)
+        self._required = encode_required(durability, settings or Settings())
         self._max_queue, self._sets_keys = max_queue, bool(settings and settings.keys)
         # Numbers of records: acknowledged <= _published <= queued.
         self.acknowledged = self._published = self.queued = 0
@@ -147,7 +148,7 @@ class SenderSession(Session):
     def _open(self, connection: Connection) -> Stream:
         if self._sets_keys and not connection.declares(Type.LOOKUP):  # its own refusal only has a number
             raise Refused(Code.UNSUPPORTED, "the node does not support the setting `keys`; upgrade it")
-        return Stream(connection, Type.PUBLISH_OPEN, self._opening)
+        return Stream(connection, Type.PUBLISH_OPEN, self._opening + self._required)
 
     def _write(self, stream: Stream, now: float) -> None:
         while stream.flush(Type.PUBLISH) and (self._unsent or self._records):
@@ -169,6 +170,7 @@ class SenderSession(Session):
         match frame:
             case PublishOpened() if not stream.opened:
                 self._accept(stream, frame.log)
+                self._required = b""  # a later change of the channel is meant for running senders too
                 stream.on_credit(frame.credit)
                 self._resume(frame)
             case Numbers(Type.CREDIT, (total,)) if stream.opened:

@@ -4,13 +4,13 @@ import struct
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-from .fields import CONTENT, PARTITIONS, SETTINGS, encode_channel
+from .fields import CONTENT, PARTITIONS, REQUIRED, SETTINGS, encode_channel
 from .values import Duration, seconds
 
 Durability: TypeAlias = Literal["sync", "interval", "os"]
 DURABILITIES = {"sync": 0, "interval": 1, "os": 2, None: 255}
 _COMPRESSION, _UNSEALABLE, _MAX_AGE, _HOLD_CURSORS, _WHEN_FULL = 4, 5, 7, 14, 15
-_EXPIRE_IDLE, _KEYS = 17, 19
+_DURABILITY, _EXPIRE_IDLE, _KEYS = 1, 17, 19
 _COUNTS = {
     "keep_size": 8,
     "keep_records": 9,
@@ -119,7 +119,19 @@ def encode_opening(
         opening += struct.pack("<HH4s", CONTENT, 4, b"json")
     if settings.partitions:
         opening += struct.pack("<HHH", PARTITIONS, 2, settings.partitions)
-    if values := _numbered(settings):
-        encoded = b"".join(struct.pack("<BQ", *setting) for setting in sorted(values.items()))
-        opening += struct.pack("<HHB", SETTINGS, 1 + len(encoded), len(values)) + encoded
-    return opening
+    return opening + _encode_parameter(SETTINGS, _numbered(settings))
+
+
+def encode_required(durability: Durability | None, settings: Settings) -> bytes:
+    """Return the parameter of PUBLISH_OPEN by which the node refuses a channel that protects less."""
+    values = _numbered(settings)
+    if durability in ("sync", "interval"):
+        values[_DURABILITY] = DURABILITIES[durability]
+    return _encode_parameter(REQUIRED, values)
+
+
+def _encode_parameter(number: int, values: dict[int, int]) -> bytes:
+    if not values:
+        return b""
+    encoded = b"".join(struct.pack("<BQ", *setting) for setting in sorted(values.items()))
+    return struct.pack("<HHB", number, 1 + len(encoded), len(values)) + encoded

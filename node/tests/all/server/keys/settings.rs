@@ -31,6 +31,7 @@ impl Scene {
             content: None,
             partitions: None,
             settings,
+            required: Settings::default(),
         };
         let id = self.link.peer.publish_open(&open).unwrap();
         self.error(id)

@@ -5,7 +5,7 @@ use crate::client::error::is_refusal_of_data;
 use crate::client::{ClientError, PublisherEvent, Reconnect};
 use crate::conn::{Connection, ConnectionError, Event};
 use crate::wire::{AckLevel, ErrorFrame, PublishAck, PublishNote, PublishOpened};
-use crate::{Durability, ErrorCode, Instant, Offset};
+use crate::{Durability, ErrorCode, Instant, Offset, Settings};
 
 impl Publication {
     /// Handles a frame of the connection. `next` is the next sequence of the outbox.
@@ -75,6 +75,8 @@ impl Publication {
         if splits_append || own_end.is_some_and(|end| reported > end) {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
+        // An operator who changes the channel from now on means it for running publishers too. A lost connection must not end them.
+        self.open.required = Settings::default();
         let hides_unacked = self.may_hide_unacked(&opened);
         let origin = self.channel.map_or(Offset::ZERO, |channel| channel.origin);
         let forgotten_before =
