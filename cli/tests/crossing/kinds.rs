@@ -63,6 +63,7 @@ impl Kind {
             records: Vec::new(),
             is_map: self == Kind::Latest,
             has_index: self.settings().iter().any(|setting| setting.option == "keys"),
+            is_queue: self == Kind::Queue,
             has_partitions: self == Kind::Partitioned,
             has_json_values: self != Kind::Plain,
             is_json: self == Kind::Json,

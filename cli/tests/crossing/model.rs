@@ -57,6 +57,7 @@ pub(crate) struct Channel {
     /// It keeps only the newest record of each key.
     pub(crate) is_map: bool,
     pub(crate) has_index: bool,
+    pub(crate) is_queue: bool,
     pub(crate) has_partitions: bool,
     pub(crate) has_json_values: bool,
     /// Its type is JSON too, so that HTTP takes nothing else.
@@ -100,6 +101,7 @@ impl Channel {
             (self.is_map, "latest"),
             (self.is_map, "newest"),
             (!self.has_index, "index"),
+            (!self.is_queue, "not a queue"),
             (self.has_partitions, "partition"),
             (self.is_json, "JSON"),
             (self.is_sealed, "sealed"),

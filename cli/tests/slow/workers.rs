@@ -494,7 +494,7 @@ fn an_operator_moves_a_group_to_a_position_and_readers_stay_refused() {
     let dir = TestDir::new();
     dir.send_lines("jobs --listen none", &["a", "b", "c"]);
     dir.run("work jobs --no-follow -- true").success();
-    let first = dir.run("recv jobs --from earliest -n 1 --json").success().lines().remove(0);
+    let first = dir.run("recv jobs --from earliest -n 1 --json --epoch").success().lines().remove(0);
     let first: serde_json::Value = serde_json::from_str(&first).unwrap();
     dir.run(&format!("cursor set jobs workers --from {}", first["position"].as_str().unwrap())).success();
     for reader in ["recv jobs --no-follow", "copy jobs hub/", "copy jobs --all all"] {

@@ -34,7 +34,7 @@ fn top(world: &mut World) -> Outcome {
 fn further_settings(world: &World) -> Vec<Setting> {
     let is_free = |setting: &Setting| world.kind.settings().iter().all(|own| own.option != setting.option);
     // The help says that a hold takes the place of a queue's own.
-    let is_queue = world.kind.settings().contains(&settings::QUEUE);
+    let is_queue = world.model.is_queue;
     settings::ALL.into_iter().filter(is_free).filter(|it| !is_queue || it.option != "hold-cursors").collect()
 }
 
