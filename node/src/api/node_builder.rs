@@ -240,9 +240,9 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// All tokens at once, instead of those that were given before. [`Node::set_tokens`] replaces them later.
+    /// Adds several tokens at once to those of the other calls. [`Node::set_tokens`] replaces them all later.
     pub fn tokens(mut self, tokens: Tokens) -> NodeBuilder<Rt> {
-        self.tokens = tokens;
+        self.tokens = self.tokens.and(tokens);
         self
     }
 

@@ -111,8 +111,20 @@ impl Tokens {
         self
     }
 
+    /// Adds the `later` tokens. Their main token and their renewal replace these, if they have one.
+    pub(crate) fn and(mut self, later: Tokens) -> Tokens {
+        self.main = later.main.or(self.main);
+        self.renewal = later.renewal.or(self.renewal);
+        self.error = self.error.or(later.error);
+        later.granted.into_iter().fold(self, |all, (token, rights)| all.unite(token, rights))
+    }
+
     fn add(mut self, token: impl AsRef<[u8]>, rights: Rights) -> Tokens {
         let Some(token) = self.valid(token) else { return self };
+        self.unite(token, rights)
+    }
+
+    fn unite(mut self, token: Token, rights: Rights) -> Tokens {
         match self.granted.iter_mut().find(|(known, _)| *known == token) {
             Some((_, all)) => *all = std::mem::take(all).and(&rights),
             None => self.granted.push((token, rights)),

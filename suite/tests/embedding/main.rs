@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod appends;
+mod builders;
 mod handle;
 mod keys;
 mod kills;

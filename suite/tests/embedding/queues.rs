@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use netchan_tokio::{
-    Before, Error, ErrorKind, Keys, NewRecord, Node, Offset, Retention, Settings, Timestamp,
-};
+use netchan_tokio::{Before, Error, ErrorKind, NewRecord, Node, Offset, Retention, Settings, Timestamp};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -129,22 +127,6 @@ async fn results_of_text_do_not_claim_to_be_json() -> Result<(), Error> {
         worker.next().await?.unwrap().done_with(result).await?;
         assert_eq!(node.settings("jobs.results").await?.content.map(|it| it.to_string()), content);
         node.delete("jobs.results").await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn the_settings_of_a_builder_add_up_in_any_order() -> Result<(), Error> {
-    let node = Node::builder().in_memory().start().await?;
-    let day = Retention { max_age: Some(DAY), ..Retention::default() };
-    let keys = || Settings::default().keys(Keys::Indexed);
-    let queue = || Settings::default().hold_cursors(Retention::QUEUE);
-    node.sender("a").retention(Retention::queue()).retention(day).settings(keys()).open().await?;
-    node.sender("b").settings(keys()).settings(queue()).retention(day).open().await?;
-    node.sender("c").retention(day).settings(queue()).settings(keys()).open().await?;
-    for name in ["a", "b", "c"] {
-        let has = node.settings(name).await?.settings;
-        assert_eq!(has.clone().and(queue()).and(keys()).max_age(Some(DAY)), has, "{name}");
     }
     Ok(())
 }
