@@ -57,6 +57,11 @@ fn member(dir: &TempDir, seed: Option<&Node>) -> NodeBuilder {
     Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").join(seed.map(address))
 }
 
+/// A group cannot share its name with a receiver, so it has a cursor of its own beside each of theirs.
+fn group_like(cursor: &str) -> String {
+    format!("{cursor}.group")
+}
+
 fn address(node: &Node) -> String {
     node.local_addr().unwrap().to_string()
 }
@@ -129,7 +134,9 @@ impl Cluster {
             ("high", "workers", &["queue", "queues@0"]),
         ] {
             for channel in channels {
-                nodes[label].set_cursor(channel, cursor, Start::Earliest, true).await.unwrap();
+                for cursor in [cursor.to_owned(), group_like(cursor)] {
+                    nodes[label].set_cursor(channel, cursor, Start::Earliest, true).await.unwrap();
+                }
             }
         }
         Cluster { nodes, starts, has_silent, _dirs: dirs }
@@ -181,7 +188,7 @@ impl Cluster {
             }
             Worker => {
                 let group =
-                    if let Cursor(group) = with { group.to_owned() } else { fastrand::u64(..).to_string() };
+                    if let Cursor(group) = with { group_like(group) } else { fastrand::u64(..).to_string() };
                 let worker =
                     node.worker(&target).group(group).wait(false).give_up_after(patience).open().await?;
                 return Ok(text(&worker.next().await?.unwrap().payload));
