@@ -6,6 +6,7 @@ mod c293ab1d;
 mod cd9c3356;
 mod followed;
 mod r09152409;
+mod r48b19221;
 mod r79077e0b;
 
 use std::fs;
