@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Side};
 use netchan_proto::limits::{MAX_DATA, MAX_OUTBOUND_BYTES, PEER_TIMEOUT};
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     AckLevel, Append, Before, Counter, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors,
     CursorsReply, Description, End, ErrorFrame, FoundRecord, FrameHeader, FrameType, Gap, GapReason, Lookup,
@@ -208,6 +209,7 @@ pub(crate) fn publish_opened(input: &mut Operations<'_>) -> PublishOpened {
         note: Note::default(),
         partitions: None,
         known: None,
+        rules: Rules::default(),
     }
 }
 

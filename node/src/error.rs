@@ -10,6 +10,7 @@ use std::{fmt, io};
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::cursor::InvalidCursorName;
+use netchan_proto::rules::BrokenRule;
 use netchan_proto::settings::Protection;
 use netchan_proto::types::InvalidName;
 use netchan_proto::wire::GapReason;
@@ -457,9 +458,21 @@ impl From<StoreError> for Error {
     }
 }
 
+impl From<BrokenRule> for Error {
+    fn from(rule: BrokenRule) -> Error {
+        let (kind, cause) = match rule {
+            BrokenRule::NotEncoded => (ErrorKind::Content, ErrorCause::NotEncoded),
+            BrokenRule::NotJson => (ErrorKind::Content, ErrorCause::RefusedRecord),
+            _ => (ErrorKind::Denied, ErrorCause::RefusedRecord),
+        };
+        Error::new(kind, rule.to_string()).with_cause(Some(cause))
+    }
+}
+
 impl From<AppendError> for Error {
     fn from(error: AppendError) -> Error {
         let kind = match &error {
+            AppendError::Rule(rule) => return Error::from(*rule),
             AppendError::Full => ErrorKind::Full,
             AppendError::Sealed { .. } => ErrorKind::Sealed,
             AppendError::Deleted => ErrorKind::Deleted,

@@ -169,6 +169,7 @@ pub mod permissions;
 pub mod retirement;
 pub mod rfc3339;
 pub mod rights;
+pub mod rules;
 #[cfg(feature = "serde")]
 mod serde;
 pub mod settings;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::bucket::BucketError;
 use netchan_proto::limits::MAX_LISTED_KEYS;
+use netchan_proto::rules::BrokenRule;
 use netchan_proto::types::InvalidName;
 use netchan_proto::{ChannelName, LogId, Offset, Partitions, Position};
 
@@ -218,7 +219,10 @@ pub enum AppendError {
     /// An append depends on its keys, and the channel has no index of them.
     #[error("{NO_INDEX}")]
     NoIndex,
-    /// The channel does not take records with these keys, or without one.
+    /// A record breaks a rule of the channel.
+    #[error("{0}; nothing was queued")]
+    Rule(#[from] BrokenRule),
+    /// An append depends on too many keys.
     #[error("{why}; nothing was queued")]
     Keys {
         /// The rule that was broken.

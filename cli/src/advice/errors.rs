@@ -97,6 +97,9 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         (ErrorKind::Denied, _) if text.contains("each record needs a key") => {
             format!("{text}; {KEY_OPTIONS}")
         }
+        (ErrorKind::Content, _) if error.why() == Some(ErrorCause::NotEncoded) => {
+            format!("{text}; send encoded bytes with --whole")
+        }
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
         (ErrorKind::Damaged, _) if error.why() == Some(ErrorCause::DamagedObject) => {
             format!(

@@ -79,6 +79,7 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     }
     let sender = node.sender(target.to_string());
     let sender = if is_in_cluster { sender.in_cluster() } else { sender };
+    let sender = if args.whole || args.cutting.delimiter.is_some() { sender.encoded() } else { sender };
     let sender = tokio::select! {
         sender = sender.open() => sender?,
         exit = stop.wait() => return Ok(exit),

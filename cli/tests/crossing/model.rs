@@ -60,7 +60,7 @@ pub(crate) struct Channel {
     pub(crate) is_queue: bool,
     pub(crate) has_partitions: bool,
     pub(crate) has_json_values: bool,
-    /// Its type is JSON too, so that HTTP takes nothing else.
+    /// Its type is JSON too, so that it takes nothing else.
     pub(crate) is_json: bool,
     pub(crate) is_sealed: bool,
     pub(crate) is_truncated: bool,
@@ -102,6 +102,7 @@ impl Channel {
             (self.is_map, "newest"),
             (!self.has_index, "index"),
             (!self.is_queue, "not a queue"),
+            (self.has_index, "shorter key"),
             (self.has_partitions, "partition"),
             (self.is_json, "JSON"),
             (self.is_sealed, "sealed"),

@@ -10,7 +10,7 @@ use futures_util::stream::{BoxStream, Stream};
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, IntoHeaderName, RETRY_AFTER};
 use hyper::{HeaderMap, StatusCode};
-use netchan::{Error, ErrorKind};
+use netchan::{Error, ErrorCause, ErrorKind};
 use serde_json::{Value, json};
 
 pub(crate) const JSON: &str = "application/json";
@@ -198,6 +198,7 @@ impl From<Error> for Refusal {
                 Refusal::not_found("this machine has no such channel; PUT creates it at /v1/stream/NAME")
             }
             ErrorKind::Target | ErrorKind::Filter | ErrorKind::BeyondEnd => Refusal::invalid(error),
+            ErrorKind::Content if error.why() == Some(ErrorCause::RefusedRecord) => Refusal::invalid(error),
             ErrorKind::Partitioned { count } => {
                 let message =
                     format!("the channel has {count} partitions: use one of them; the first is NAME@0");

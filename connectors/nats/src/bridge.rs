@@ -175,7 +175,8 @@ impl Bridge {
     }
 
     pub(crate) async fn sender(&self, producer: Option<ProducerId>) -> Result<Sender> {
-        let mut sender = self.node.sender(&self.channel);
+        // Messages are opaque, and may be values that another bridge has published.
+        let mut sender = self.node.sender(&self.channel).encoded();
         if let Some(producer) = producer {
             sender = sender.producer(producer);
         }

@@ -163,7 +163,7 @@ impl Bridge {
                         let record = message.to_record(&self.subject);
                         if let Some((to, (group, timeout))) = message.reply.zip(workers) {
                             calls.push(sender.call(record).group(group).timeout(timeout).map(|result| (to, result)));
-                        } else if let Err(why) = record.as_record().check() {
+                        } else if let Err(why) = sender.check(&record.as_record()) {
                             let text = format!("a message on {:?} was dropped: {why}", message.subject);
                             self.report(Event::Dropped(Error::Invalid(text)));
                             continue;

@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netchan_proto::rules::Sends;
 use netchan_proto::settings::Setting;
 use netchan_proto::{ChannelName, Compression, Durability, Partitions, ProducerId, Settings};
 use netchan_store::{LogOptions, Retention};
@@ -69,6 +70,7 @@ pub struct SenderBuilder<Rt: Runtime> {
     create: bool,
     in_cluster: bool,
     resends_written: bool,
+    sends: Sends,
     content: Option<Wanted>,
     give_up: Option<GiveUp>,
     /// The memory of the push that it belongs to.
@@ -88,6 +90,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             create: true,
             in_cluster: false,
             resends_written: false,
+            sends: Sends::Bytes,
             content: None,
             give_up: None,
             push: None,
@@ -181,6 +184,17 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { resends_written: true, ..self }
     }
 
+    /// States that the payloads are encoded as the channel's typed senders would encode them. Without this, a channel with binary,
+    /// compressed or encrypted values refuses bytes with [`ErrorKind::Content`].
+    pub fn encoded(self) -> SenderBuilder<Rt> {
+        SenderBuilder { sends: Sends::Values, ..self }
+    }
+
+    /// Sends the records of another log.
+    pub(crate) fn copying(self) -> SenderBuilder<Rt> {
+        SenderBuilder { sends: Sends::Copies, ..self }
+    }
+
     /// Stops trying to reach the node of the channel after this time without a connection: at the start, and
     /// after each loss. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
     /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. An attempt
@@ -231,6 +245,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             create: self.create,
             in_cluster: self.in_cluster,
             resends_written: self.resends_written,
+            sends: self.sends,
             content: self.content.clone(),
             give_up: self.give_up,
             push: self.push.clone(),
@@ -242,7 +257,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     }
 
     pub(crate) fn sending(self, content: Wanted) -> SenderBuilder<Rt> {
-        SenderBuilder { content: Some(content), ..self }
+        SenderBuilder { content: Some(content), ..self.encoded() }
     }
 
     /// The settings of a channel that this node creates.
@@ -304,6 +319,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             if self.producer.is_none() {
                 let elsewhere = |job: Job| drop(Rt::spawn_blocking(move || job.run()));
                 let sender = Sender::local(log)
+                    .sending(self.sends)
                     .running_jobs_on(Arc::new(elsewhere))
                     .served_by(&self.runtime.node())
                     .holding(Arc::clone(&self.runtime) as _)
@@ -325,8 +341,9 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 );
             }
         }
+        let sends = self.sends;
         let publisher = self.publish(name, &route, route.connector()?);
-        Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
+        Ok(Sender::remote(publisher.clone()).sending(sends).calling(callers(Some(publisher))))
     }
 
     /// Starts a publisher in the background.
@@ -346,6 +363,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         };
         let (mut stream, publisher) = PublisherStream::new(&node, publishing);
         (stream.chosen, stream.is_metered) = (route.chosen.clone(), self.push.is_some());
+        stream.queue.set_sends(self.sends);
         if let Some(memory) = self.push {
             stream.queue.share(memory);
             stream.finish_attempts();

@@ -37,6 +37,7 @@ macro_rules! sender_settings {
             create(create: bool);
             in_cluster();
             resend_written();
+            encoded();
             give_up_after(time: Duration);
             connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
         }

@@ -29,6 +29,11 @@ pub enum ErrorCause {
     /// [`ErrorKind::Deleted`] as a [report](crate::PatternBuilder::report_deletions): the node cannot tell where the channel has ended,
     /// so unread records may be gone without a [`Gap`](ErrorKind::Gap). It is of an earlier release, or was restored.
     UnknownEnd,
+    /// [`ErrorKind::Denied`] or [`ErrorKind::Content`]: the channel refuses a record for its key, headers or payload. The sender goes on.
+    RefusedRecord,
+    /// [`ErrorKind::Content`]: the channel has binary, compressed or encrypted values, and takes no plain bytes. Use a typed sender,
+    /// or [`encoded`](crate::SenderBuilder::encoded).
+    NotEncoded,
 }
 
 impl ErrorCause {

@@ -100,7 +100,8 @@ pub(super) fn beside(
 /// Appends a record, once the log's queue has room for it.
 pub(super) fn append(log: &Log, record: &RecordRef<'_>) -> Result<(), ErrorFrame> {
     loop {
-        match log.append(record) {
+        // A result or a dead job has no sender that could correct it, and its refusal would stop the whole group.
+        match log.append_copy(record) {
             Ok(_) => return Ok(()),
             Err(AppendError::Full) => {
                 // A channel that blocks its senders may stay full for good. The worker waits for that, and not this thread.
@@ -109,6 +110,7 @@ pub(super) fn append(log: &Log, record: &RecordRef<'_>) -> Result<(), ErrorFrame
                 }
                 log.sync().map_err(error_frame)?;
             }
+            Err(error @ AppendError::Rule(_)) => return Err(error_frame(Error::from(error).of(log.name()))),
             Err(error) => return Err(error_frame(error)),
         }
     }

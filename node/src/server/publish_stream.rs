@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use netchan_proto::batch::{Batch, BatchError, BatchStream, HEADER_LEN};
 use netchan_proto::conn::Window;
+use netchan_proto::copy::is_checkpoint;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset, Position};
@@ -454,6 +455,7 @@ impl Appender {
                 | AppendError::Sealed { .. }
                 | AppendError::NoIndex
                 | AppendError::Keys { .. }
+                | AppendError::Rule(_)
                 | AppendError::Superseded,
             ) if !self.acks.are_durable() && refuse_at.is_none_or(|at| now < at) => {
                 (self.postponed, self.acks.next_sync) = (Some(batch), now);
@@ -482,6 +484,7 @@ impl Appender {
     /// Has a job store or withdraw a note.
     fn store_note(&mut self, sequences: Range<u64>, note: Option<Note>, id: StreamId, shared: &mut Shared) {
         self.is_noting = true;
+        self.claim.claim.is_copy |= note.as_ref().is_some_and(is_checkpoint);
         let (node, log, claim) = (shared.node.clone(), self.log.clone(), *self.claim);
         let is_first = self.in_use.is_none() && note.as_ref().is_some_and(has_content);
         shared.jobs.push(id, move || {

@@ -8,6 +8,7 @@ use netchan_proto::batch::BatchStream;
 use netchan_proto::batch::{Batch, BatchBuilder, BatchHeader, Stamp};
 use netchan_proto::conn::{Connection, ConnectionConfig, Event};
 use netchan_proto::limits::PEER_TIMEOUT;
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     AckLevel, Done, End, ErrorFrame, Gap, GapReason, KnownProducers, LogInfo, Note, Open, Opened, Progress,
     PublishAck, PublishOpened, Reply, Request, Seeked, StreamId, Truncated,
@@ -255,6 +256,7 @@ impl ScriptedNode {
                     note: producer.note.clone(),
                     partitions: None,
                     known: self.known,
+                    rules: Rules::default(),
                 };
                 connection.publish_opened(id, &opened);
                 self.writers.push(Writer {

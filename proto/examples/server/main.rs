@@ -18,6 +18,7 @@ use bytes::Bytes;
 use netchan_proto::batch::BatchStream;
 use netchan_proto::conn::{Connection, ConnectionError, Event};
 use netchan_proto::limits::CREDIT_WINDOW;
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     End, ErrorFrame, KnownProducers, Opened, Progress, PublishOpen, PublishOpened, Seeked, StreamId,
 };
@@ -172,6 +173,7 @@ impl Session {
             credit: CREDIT_WINDOW,
             partitions: None,
             known: Some(KnownProducers { from: Offset::ZERO, end: log.end() }),
+            rules: Rules::default(),
         };
         self.connection.publish_opened(id, &opened);
         self.writers.insert(id, Writer { batches: BatchStream::new(open.producer.0), open, received: 0 });

@@ -111,12 +111,12 @@ impl BatchBuilder {
     }
 
     /// Gives the first record this offset and time. The others keep their distance from it.
-    pub(super) fn move_to(&mut self, offset: Offset, time: Timestamp) {
+    pub(crate) fn move_to(&mut self, offset: Offset, time: Timestamp) {
         self.last_time = time.plus_nanos(self.last_time.0 - self.base_time.0);
         (self.base_offset, self.base_time) = (offset, time);
     }
 
-    pub(super) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = RecordRef<'_>> {
         let mut rest = &self.buffer[self.records_at()..];
         std::iter::from_fn(move || {
             let (length, _time) = (take_word(&mut rest)?, take_word(&mut rest)?);

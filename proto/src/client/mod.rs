@@ -32,7 +32,7 @@ pub use self::reconnect::Reconnect;
 #[doc(hidden)]
 pub mod parts {
     pub use super::error::{is_final, is_refusal_of_data};
-    pub use super::publisher::outbox::{Outbox, Queued};
+    pub use super::publisher::outbox::{Outbox, Queued, Sifted};
     pub use super::publisher::publication::{Publication, Share, Turn};
     pub use super::receiver::records::Step;
     pub use super::reconnect::Passed;

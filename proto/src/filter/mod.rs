@@ -43,6 +43,7 @@ use self::regex::Regex;
 pub use self::unknown_value::UnknownValue;
 #[doc(hidden)]
 pub use self::valid_json::is_json;
+pub(crate) use self::valid_json::is_strict_json;
 use crate::types::Timestamp;
 
 /// A parsed filter. Cheap to clone. Filters are equal if their texts are.

@@ -1,6 +1,7 @@
 //! Checks that a payload is one JSON text (RFC 8259), in one pass and without allocating.
 //!
-//! It is to find damage, so it accepts what working programs write: NaN and Infinity, and strings in other encodings than UTF-8.
+//! A filter is to find damage, so it accepts what working programs write: NaN and Infinity, and strings in other encodings than UTF-8.
+//! A channel of JSON values accepts only what all of its readers can parse.
 
 use super::json::BYTE_ORDER_MARK;
 use super::number::Decimal;
@@ -11,18 +12,24 @@ use crate::limits::MAX_FILTER_JSON_DEPTH;
 #[must_use]
 pub fn is_json(payload: &[u8]) -> bool {
     let text = payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(payload);
-    after_value(text, 0).is_some_and(|rest| after_space(rest).is_empty())
+    after_value::<false>(text, 0).is_some_and(|rest| after_space(rest).is_empty())
+}
+
+/// As [`is_json`], but only for UTF-8 without a byte order mark, NaN or Infinity.
+pub(crate) fn is_strict_json(payload: &[u8]) -> bool {
+    str::from_utf8(payload).is_ok()
+        && after_value::<true>(payload, 0).is_some_and(|rest| after_space(rest).is_empty())
 }
 
 /// Returns the bytes after the value at the start of `text`, which is within `depth` arrays and objects.
-fn after_value(text: &[u8], depth: usize) -> Option<&[u8]> {
+fn after_value<const IS_STRICT: bool>(text: &[u8], depth: usize) -> Option<&[u8]> {
     match after_space(text) {
         [b'"', rest @ ..] => after_string(rest),
         [b'[' | b'{', ..] if depth == MAX_FILTER_JSON_DEPTH => None,
-        [b'[', rest @ ..] => after_list(rest, b']', |item| after_value(item, depth + 1)),
+        [b'[', rest @ ..] => after_list(rest, b']', |item| after_value::<IS_STRICT>(item, depth + 1)),
         [b'{', rest @ ..] => after_list(rest, b'}', |member| {
             let rest = after_string(after_sign(member, b'"')?)?;
-            after_value(after_sign(rest, b':')?, depth + 1)
+            after_value::<IS_STRICT>(after_sign(rest, b':')?, depth + 1)
         }),
         text => {
             let len =
@@ -30,7 +37,7 @@ fn after_value(text: &[u8], depth: usize) -> Option<&[u8]> {
             let (word, rest) = text.split_at(len);
             (matches!(word, b"true" | b"false" | b"null")
                 || Decimal::parse(word).is_some()
-                || is_not_finite(word))
+                || (!IS_STRICT && is_not_finite(word)))
             .then_some(rest)
         }
     }
@@ -100,6 +107,7 @@ mod tests {
             for text in texts {
                 let expected = serde_json::from_str::<IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
                 assert_eq!(is_json(&text), expected, "{}", text.escape_ascii());
+                assert_eq!(is_strict_json(&text), expected && str::from_utf8(&text).is_ok());
             }
         }
     }

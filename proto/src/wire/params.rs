@@ -3,7 +3,7 @@
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
 //! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`], [`APPENDS`], [`CODECS`], [`KEY_CONDITIONS`],
-//! [`KEYS_UNCHANGED`] and [`REQUIRED`].
+//! [`KEYS_UNCHANGED`], [`REQUIRED`] and [`RULES`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
@@ -14,6 +14,7 @@ use super::token_rights::TokenRights;
 use crate::batch::compression::Compression;
 use crate::limits::{MAX_CONDITION_KEYS, MAX_PEER_TEXT};
 use crate::partition::Partitions;
+use crate::rules::{PayloadRule, Rules};
 use crate::settings::Settings;
 use crate::types::{Content, Hash, Offset, Position};
 
@@ -58,6 +59,15 @@ const KEYS_UNCHANGED: u16 = CRITICAL | 0x001A;
 /// The settings whose protection the channel must have. In PUBLISH_OPEN. It is not critical, since an older node would then refuse
 /// all such publishers, also where it creates their channel.
 const REQUIRED: u16 = 0x001B;
+
+/// The rules for the log's records. In PUBLISH_OPENED.
+const RULES: u16 = 0x001D;
+
+/// The flags of [`RULES`].
+const NEEDS_KEY: u8 = 1;
+const LIMITS_KEY: u8 = 2;
+const JSON: u8 = 4;
+const ENCODED: u8 = 8;
 
 /// The parameters of SERVES.
 #[derive(Debug, Default)]
@@ -254,6 +264,7 @@ pub(super) struct PublishParams {
     pub(super) partitions: Option<Partitions>,
     /// Which producers the node still knows.
     pub(super) known: Option<KnownProducers>,
+    pub(super) rules: Option<Rules>,
 }
 
 /// Like [`params`], but returns those of PUBLISH_OPENED.
@@ -262,6 +273,7 @@ pub(super) fn publish_params(input: &[u8]) -> Parsed<'_, PublishParams> {
     let (input, ()) = walk(input, |id, bytes| match id {
         PARTITIONS => once(&mut params.partitions, count(bytes)?, "partitions"),
         KNOWN_PRODUCERS => once(&mut params.known, known_producers(bytes)?, "known producers"),
+        RULES => once(&mut params.rules, rules(bytes)?, "rules"),
         _ => Ok(()),
     })?;
     Ok((input, params))
@@ -285,6 +297,40 @@ pub(super) fn put_known_producers(known: Option<KnownProducers>, out: &mut Vec<u
         out.offset(from);
         out.offset(end);
     }
+}
+
+fn rules(bytes: &[u8]) -> Result<Rules, nom::Err<FieldError>> {
+    // A later version may append further rules.
+    let [flags, low, high, count_low, count_high, ..] = *bytes else {
+        return Err(nom::Err::Error(FieldError::Invalid("rules")));
+    };
+    let partition = match [count_low, count_high] {
+        [0, 0] => None,
+        partitions => Some((u16::from_le_bytes([low, high]), count(&partitions)?)),
+    };
+    let payload = match flags & (JSON | ENCODED) {
+        0 => PayloadRule::Any,
+        JSON => PayloadRule::Json,
+        _ => PayloadRule::Encoded,
+    };
+    Ok(Rules { needs_key: flags & NEEDS_KEY != 0, limits_key: flags & LIMITS_KEY != 0, partition, payload })
+}
+
+/// Appends the rules for a log's records, if it has any.
+pub(super) fn put_rules(rules: &Rules, out: &mut Vec<u8>) {
+    if rules.is_empty() {
+        return;
+    }
+    let payload = match rules.payload {
+        PayloadRule::Any => 0,
+        PayloadRule::Json => JSON,
+        PayloadRule::Encoded => ENCODED,
+    };
+    out.u16(RULES);
+    out.u16(5);
+    out.u8((u8::from(rules.needs_key) * NEEDS_KEY) | (u8::from(rules.limits_key) * LIMITS_KEY) | payload);
+    out.u16(rules.partition.map_or(0, |(number, _)| number));
+    out.u16(rules.partition.map_or(0, |(_, count)| count.get()));
 }
 
 fn count(bytes: &[u8]) -> Result<Partitions, nom::Err<FieldError>> {

@@ -5,11 +5,12 @@ use nom::number::complete::{le_u8, le_u64};
 
 use super::params::{
     ChannelParams, KnownProducers, PublishParams, publish_open_params, publish_params, put_content,
-    put_known_producers, put_partitions, put_publish_settings,
+    put_known_producers, put_partitions, put_publish_settings, put_rules,
 };
 use super::parse::{Parsed, Put, array, bytes16, durability, epoch, invalid, log, maybe_offset, name, zeros};
 use crate::limits::MAX_NOTE;
 use crate::partition::Partitions;
+use crate::rules::Rules;
 use crate::settings::Settings;
 use crate::types::{ChannelName, Content, Durability, Epoch, LogId, Offset, ProducerId};
 
@@ -135,6 +136,8 @@ pub struct PublishOpened {
     pub partitions: Option<Partitions>,
     /// Which producers the node still knows; `None` if it does not say so.
     pub known: Option<KnownProducers>,
+    /// What the log demands of each record.
+    pub rules: Rules,
 }
 
 impl PublishOpened {
@@ -146,8 +149,12 @@ impl PublishOpened {
         let (input, next_sequence) = le_u64(input)?;
         let (input, credit) = le_u64(input)?;
         let (input, note) = Note::parse(input)?;
-        let (input, PublishParams { partitions, known }) = publish_params(input)?;
-        Ok((input, PublishOpened { log, epoch, durability, next_sequence, credit, note, partitions, known }))
+        let (input, PublishParams { partitions, known, rules }) = publish_params(input)?;
+        let rules = rules.unwrap_or_default();
+        Ok((
+            input,
+            PublishOpened { log, epoch, durability, next_sequence, credit, note, partitions, known, rules },
+        ))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -160,6 +167,7 @@ impl PublishOpened {
         out.bytes16(&self.note.0);
         put_partitions(self.partitions, out);
         put_known_producers(self.known, out);
+        put_rules(&self.rules, out);
     }
 }
 

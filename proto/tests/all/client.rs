@@ -9,6 +9,7 @@ use netchan_proto::client::{
     ClientError, Publisher, PublisherEvent, Receiver, ReceiverEvent, Reconnect, SendError,
 };
 use netchan_proto::conn::{Connection, Event};
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     AckLevel, End, ErrorFrame, Gap, GapReason, Note, Opened, PublishAck, PublishOpened, StreamId,
 };
@@ -90,6 +91,7 @@ impl Script<Publisher, PublisherEvent> {
             note,
             partitions: None,
             known: None,
+            rules: Rules::default(),
         };
         self.node.publish_opened(STREAM, &opened);
         self.next()

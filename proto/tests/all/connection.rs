@@ -14,6 +14,7 @@ use netchan_proto::limits::{
     HANDSHAKE_TIMEOUT, IDLE_TIME, MAX_CONTROL_RATE, MAX_DATA, MAX_HANDSHAKE_FRAME, MAX_OUTBOUND_BYTES,
     MAX_STREAMS, MIN_READ, PEER_TIMEOUT, PING_INTERVAL,
 };
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     AckLevel, Append, Assign, Auth, Before, Call, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake,
     Cursors, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, GoAway, Hello, List, LogInfo, Lookup,
@@ -74,6 +75,7 @@ fn publish_opened(credit: u64) -> PublishOpened {
         note: Note::default(),
         partitions: None,
         known: None,
+        rules: Rules::default(),
     }
 }
 

@@ -2,6 +2,7 @@
 use bytes::Bytes;
 use netchan_proto::batch::{BatchBuilder, Stamp, seal_batch};
 use netchan_proto::conn::{Connection, Event, Side};
+use netchan_proto::rules::Rules;
 use netchan_proto::subscription::{Delivery, Subscription, SubscriptionError};
 use netchan_proto::wire::*;
 use netchan_proto::{
@@ -223,6 +224,7 @@ fn publishing_is_checked_for_position_and_credit() {
             note: Note::default(),
             partitions: None,
             known: None,
+            rules: Rules::default(),
         };
         pair.listener.publish_opened(stream, &opened);
         pair.run();

@@ -71,10 +71,13 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     NotDrawn {
         what: "typed values",
         why: "They concern the encoding of payloads, and not which records are kept.",
-        options: &[(
-            "TypedBuilder",
-            &["transform", "encrypt", "origin", "trust", "wait_for_upgrade", "partitions", "partitioned"],
-        )],
+        options: &[
+            (
+                "TypedBuilder",
+                &["transform", "encrypt", "origin", "trust", "wait_for_upgrade", "partitions", "partitioned"],
+            ),
+            ("SenderBuilder", &["encoded"]),
+        ],
     },
     NotDrawn {
         what: "dead and delayed jobs",

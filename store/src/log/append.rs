@@ -2,6 +2,7 @@
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::batch::{AtomicBatch, Batch, BatchKind};
+use netchan_proto::rules::{BrokenRule, PayloadRule, Rules, Sends};
 use netchan_proto::{Compression, Offset, Position, ProducerId, Record, RecordRef};
 
 use super::claims::{Snapshot, Standing};
@@ -21,13 +22,30 @@ enum WriteBy {
 }
 
 impl Log {
+    /// What the log demands of each new record now.
+    #[must_use]
+    pub fn rules(&self) -> Rules {
+        let of_keys = locked(&self.0.state).key_rules.unwrap_or_default();
+        Rules { payload: PayloadRule::of(self.content()), ..of_keys }
+    }
+
     /// Queues a record, which gets its offset and is neither written nor visible yet. Does not wait.
     ///
     /// # Errors
     /// [`AppendError`]: the record was not queued.
     #[inline]
     pub fn append(&self, record: &RecordRef<'_>) -> Result<Offset, AppendError> {
-        self.0.append_if_scheduled(record).map_or_else(|| self.0.append(record, WriteBy::Committer), Ok)
+        self.0
+            .append_if_scheduled(record)
+            .map_or_else(|| self.0.append(record, Sends::Values, WriteBy::Committer), Ok)
+    }
+
+    /// As [`append`](Self::append), under the rules for [copies](Sends::Copies).
+    ///
+    /// # Errors
+    /// As [`append`](Self::append).
+    pub fn append_copy(&self, record: &RecordRef<'_>) -> Result<Offset, AppendError> {
+        self.0.append(record, Sends::Copies, WriteBy::Committer)
     }
 
     /// As [`append`](Self::append), for threads that may block on a write. Such a thread writes the first four records after a
@@ -38,7 +56,9 @@ impl Log {
     /// As [`append`](Self::append).
     #[inline]
     pub fn append_blocking(&self, record: &RecordRef<'_>) -> Result<Offset, AppendError> {
-        self.0.append_if_scheduled(record).map_or_else(|| self.0.append(record, WriteBy::CallerIfIdle), Ok)
+        self.0
+            .append_if_scheduled(record)
+            .map_or_else(|| self.0.append(record, Sends::Values, WriteBy::CallerIfIdle), Ok)
     }
 
     /// Queues all records of a published batch that are not in the log yet, or none. The batch's base offset is the producer's
@@ -53,6 +73,7 @@ impl Log {
         for record in &records {
             self.0.check(&record.as_ref())?;
         }
+        self.0.check_published(claim, header.base_offset.0, records.iter().map(|record| record.as_ref()))?;
         let bytes = batch.stored().len();
         self.0.enqueue(
             |state| {
@@ -73,8 +94,9 @@ impl Log {
         if_next: Option<Offset>,
     ) -> Result<Offset, AppendError> {
         self.0.check_file_limit(batch.byte_len())?;
+        self.0.check_payloads(batch.records(), Sends::Values)?;
         self.0.enqueue(
-            |state| state.append_atomic(batch, if_next, &*self.0.env.options.clock),
+            |state| state.append_atomic(batch, if_next, Sends::Values, &*self.0.env.options.clock),
             WriteBy::Committer,
         )
     }
@@ -126,6 +148,7 @@ impl Log {
         if_next: Option<Offset>,
     ) -> Result<Appended, AppendError> {
         self.0.check_file_limit(atomic.byte_len())?;
+        self.0.check_published(claim, first, atomic.records())?;
         self.0.enqueue(
             |state| state.append_atomic_batch(claim, first, atomic, if_next, &*self.0.env.options.clock),
             WriteBy::Committer,
@@ -183,13 +206,39 @@ impl LogCore {
     /// with room for an error takes as long to return as the record does to copy.
     fn append_if_scheduled(&self, record: &RecordRef<'_>) -> Option<Offset> {
         self.check(record).ok()?;
+        self.check_payloads([*record], Sends::Values).ok()?;
         let mut state = locked(&self.state);
-        state.is_scheduled.then(|| state.append(record, &*self.env.options.clock).ok())?
+        state.is_scheduled.then(|| state.append(record, Sends::Values, &*self.env.options.clock).ok())?
     }
 
-    fn append(&self, record: &RecordRef<'_>, by: WriteBy) -> Result<Offset, AppendError> {
+    fn append(&self, record: &RecordRef<'_>, sends: Sends, by: WriteBy) -> Result<Offset, AppendError> {
         self.check(record)?;
-        self.enqueue(|state| state.append(record, &*self.env.options.clock), by)
+        self.check_payloads([*record], sends)?;
+        self.enqueue(|state| state.append(record, sends, &*self.env.options.clock), by)
+    }
+
+    #[inline]
+    fn check_payloads<'a>(
+        &self,
+        records: impl IntoIterator<Item = RecordRef<'a>>,
+        sends: Sends,
+    ) -> Result<(), BrokenRule> {
+        match PayloadRule::of(self.content.get()).for_sender(sends) {
+            PayloadRule::Any => Ok(()),
+            rule => records.into_iter().try_for_each(|record| rule.check(&record)),
+        }
+    }
+
+    /// Checks the payloads of a producer's records, which begin with the sequence `first`. Those that the log has pass: an earlier
+    /// release may have stored them.
+    fn check_published<'a>(
+        &self,
+        claim: &Claim,
+        first: u64,
+        records: impl Iterator<Item = RecordRef<'a>>,
+    ) -> Result<(), BrokenRule> {
+        let known = usize::try_from(claim.next_sequence.saturating_sub(first)).unwrap_or(usize::MAX);
+        self.check_payloads(records.skip(known), claim.sends())
     }
 
     /// Checks a record's lengths.

@@ -78,6 +78,7 @@ impl Claims {
             is_known: entry.is_some(),
             known_from: self.table.known_from(),
             end,
+            is_copy: false,
             number: self.last_number,
         };
         self.held.insert(producer, Held { claim, entry });

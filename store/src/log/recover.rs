@@ -582,12 +582,13 @@ impl Recovery<'_> {
             start: self.meta.start,
             digest: end.digest,
             created_before: (!is_new).then_some(self.meta.created),
-            is_partition: partition_count(&options).is_some(),
+            partition: self.meta.name.partition().zip(partition_count(&options)),
         };
         // Busy channels must not slow the commits of cursors down.
         let is_state_log = self.dir == STATE_DIR;
         let backlog = if is_state_log { CountedBytes::default() } else { self.env.cache.backlog_counter() };
         let mut state = State::new(opened, &self.env.options, self.env.cache.tail_counter(), backlog);
+        state.update_key_rules();
         if self.env.is_read_only {
             state.refuse(Refusal::Stalled(READ_ONLY.into()), &mut Vec::new());
         }

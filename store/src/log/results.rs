@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use netchan_proto::batch::BatchHeader;
+use netchan_proto::rules::Sends;
 use netchan_proto::{Epoch, Offset, ProducerId};
 
 /// Ends of a log's records, which move as records are committed.
@@ -33,7 +34,16 @@ pub struct Claim {
     pub known_from: Offset,
     /// The end of the log when it was claimed: its next record comes at or after it.
     pub end: Offset,
+    /// The producer copies another log. Its owner sets this.
+    pub is_copy: bool,
     pub(super) number: u64,
+}
+
+impl Claim {
+    /// A node cannot tell whether a publisher has encoded its payloads.
+    pub(super) fn sends(&self) -> Sends {
+        if self.is_copy { Sends::Copies } else { Sends::Values }
+    }
 }
 
 /// The outcome of appending a published batch.

@@ -70,6 +70,7 @@ impl Log {
         {
             let mut state = locked(&log.state);
             (state.retention, state.compression) = (retention, compression);
+            state.update_key_rules();
         }
         tracing::info!(channel = %log.name, ?settings, "changed the channel's settings");
         log.trim(&options, now);

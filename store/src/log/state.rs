@@ -6,8 +6,9 @@ use std::task::Waker;
 
 use netchan_proto::batch::record::Headers;
 use netchan_proto::batch::{AtomicBatch, BatchBuilder, HEADER_LEN, PRODUCER_PREFIX, RECORD_PREFIX};
+use netchan_proto::rules::{Rules, Sends};
 use netchan_proto::{
-    Compression, Digest, Durability, Epoch, Offset, ProducerId, Record, RecordRef, Timestamp,
+    Compression, Digest, Durability, Epoch, Offset, Partitions, ProducerId, Record, RecordRef, Timestamp,
 };
 
 use super::cache::CountedBytes;
@@ -94,6 +95,10 @@ pub(super) struct State {
     pub(super) is_closed: bool,
     /// Set if the log has an index of its keys.
     pub(super) recent: Option<Box<Recent>>,
+    /// Its number among the channel's partitions, and their count.
+    partition: Option<(u16, Partitions)>,
+    /// Set if there are any. Payloads are checked before the lock is taken.
+    pub(super) key_rules: Option<Rules>,
     pub(super) epochs: Epochs,
     /// Whether an epoch began since the log was opened.
     has_own_epoch: bool,
@@ -127,7 +132,7 @@ pub(super) struct Opened {
     pub(super) start: Offset,
     pub(super) digest: Option<Digest>,
     pub(super) created_before: Option<Timestamp>,
-    pub(super) is_partition: bool,
+    pub(super) partition: Option<(u16, Partitions)>,
     pub(super) has_own_epoch: bool,
 }
 
@@ -155,12 +160,14 @@ impl State {
             segments: opened.segments,
             visible_pos: opened.end_pos,
             tail: Tail::new(tail_bytes, options.tail_cache),
-            queue: BatchQueue::new(backlog, options.max_queued, opened.times, opened.is_partition),
+            queue: BatchQueue::new(backlog, options.max_queued, opened.times, opened.partition.is_some()),
             is_scheduled: false,
             refusal: sealed_at.map(Refusal::Sealed),
             is_closing: false,
             is_closed: false,
             recent: None,
+            partition: opened.partition,
+            key_rules: None,
             epochs: opened.epochs,
             has_own_epoch: opened.has_own_epoch,
             created_before: opened.created_before,
@@ -174,19 +181,43 @@ impl State {
         }
     }
 
-    /// Queues one record, whose lengths the caller has checked.
+    /// Derives the rules for keys from the index and the retention. To be called when one of them has changed.
+    pub(super) fn update_key_rules(&mut self) {
+        let has_index = self.recent.is_some();
+        // Lookups, conditions and workers by key rely on a key's partition. Other channels leave the choice to their senders.
+        let partition = if has_index || self.retention.is_queue() { self.partition } else { None };
+        let rules = Rules {
+            needs_key: self.retention.is_latest(),
+            limits_key: has_index,
+            partition,
+            ..Rules::default()
+        };
+        self.key_rules = (!rules.is_empty()).then_some(rules);
+    }
+
+    #[inline]
+    fn check_key_rules<'a>(
+        &self,
+        records: impl IntoIterator<Item = RecordRef<'a>>,
+        sends: Sends,
+    ) -> Result<(), AppendError> {
+        let Some(rules) = &self.key_rules else { return Ok(()) };
+        let rules = rules.for_sender(sends);
+        Ok(records.into_iter().try_for_each(|record| rules.check(&record))?)
+    }
+
+    /// Queues one record, whose lengths and payload the caller has checked.
     #[inline(always)]
     pub(super) fn append(
         &mut self,
         record: &RecordRef<'_>,
+        sends: Sends,
         clock: &dyn Clock,
     ) -> Result<Offset, AppendError> {
         if self.refusal.is_some() || !self.has_own_epoch {
             self.begin_append(is_bare_deletion(record), clock)?;
         }
-        if let Some(recent) = &self.recent {
-            recent.check(record)?;
-        }
+        self.check_key_rules([*record], sends)?;
         let bytes = RECORD_PREFIX * 2
             + record.payload.len()
             + record.key.map_or(0, <[u8]>::len)
@@ -221,9 +252,7 @@ impl State {
             let end = known.map_or(self.queued, |entry| entry.last.plus(1));
             return Ok(Appended { first_offset: None, first_sequence, count: 0, end });
         };
-        if let Some(recent) = &self.recent {
-            records[known_count..].iter().try_for_each(|record| recent.check(&record.as_ref()))?;
-        }
+        self.check_key_rules(records[known_count..].iter().map(|record| record.as_ref()), claim.sends())?;
         self.queue.admit(bytes + HEADER_LEN + PRODUCER_PREFIX)?;
         let first_offset = self.queued;
         for record in &records[known_count..] {
@@ -245,6 +274,7 @@ impl State {
         &mut self,
         batch: &mut AtomicBatch,
         if_next: Option<Offset>,
+        sends: Sends,
         clock: &dyn Clock,
     ) -> Result<Offset, AppendError> {
         let (next, count) = (self.queued, batch.len() as u64);
@@ -254,6 +284,7 @@ impl State {
         if if_next.is_some_and(|expected| expected != next) {
             return Err(AppendError::Conflict { next });
         }
+        self.check_key_rules(batch.records(), sends)?;
         self.check_keys(batch)?;
         if count > 0 {
             self.queue.admit(batch.byte_len() + HEADER_LEN + PRODUCER_PREFIX)?;
@@ -289,7 +320,7 @@ impl State {
             // No append is stored in part, so another program has used these sequences.
             Some(known) if known.next > first_sequence => Err(AppendError::Superseded),
             _ => {
-                let first = self.append_atomic(batch, if_next, clock)?;
+                let first = self.append_atomic(batch, if_next, claim.sends(), clock)?;
                 self.claims.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
                 Ok(Appended { first_offset: Some(first), first_sequence, count, end: self.queued })
             }

@@ -219,7 +219,7 @@ pub fn a_typed_pattern_receiver_reports_each_channel_of_another_content_type_onc
         (late.channel.as_str(), late.value, late.record.offset),
         ("orders/late", order(20), Offset(0))
     );
-    S::durable(&send::<S>(&open_sender(pair.server.sender("orders/eu")), "no order")).unwrap();
+    S::durable(&send::<S>(&open_sender(pair.server.sender("orders/eu").encoded()), "no order")).unwrap();
     let error = R::value_of(&mut receiver).unwrap_err();
     assert!(error.kind() == ErrorKind::Decode { offset: Offset(10) }, "{error}");
     assert!(error.to_string().contains("orders/eu"), "{error}");
@@ -261,7 +261,7 @@ pub fn an_undecodable_record_is_reported_once_and_receiving_continues<S: TestRun
     let pair = Pair::<S, R>::start();
     let log = sender(pair.server.sender("numbers").typed::<u32>());
     S::send_value(&log, &0).unwrap();
-    let raw = open_sender(pair.server.sender("numbers"));
+    let raw = open_sender(pair.server.sender("numbers").encoded());
     S::send(&raw, NewRecord::new(vec![0xff; 9]).key("broken")).unwrap(); // no number is so long
     S::send(&raw, NewRecord::new(vec![7, 7])).unwrap(); // a number, and something after it
     S::send_value(&log, &3_000_000_000).unwrap();

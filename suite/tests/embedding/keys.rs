@@ -268,7 +268,7 @@ async fn an_encrypted_value_is_readable_after_a_move_and_a_slow_map_starts_again
     let deletion = receiver().open().await?.recv().await.unwrap_err();
     assert!(matches!(deletion.kind(), ErrorKind::Decode { .. }));
     assert_eq!(deletion.deleted_key().map(|key| &key[..]), Some(&b"gone"[..]));
-    let plain = node.sender("a").open().await?; // encrypting megabytes would take the test's time
+    let plain = node.sender("a").encoded().open().await?; // encrypting megabytes would take the test's time
     while node.info("a").await?.first <= before.position.offset {
         plain.append([NewRecord::new(vec![0; 1 << 20]).key("busy")]).await?;
     }

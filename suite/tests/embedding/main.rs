@@ -12,4 +12,5 @@ mod place;
 mod process;
 mod promises;
 mod queues;
+mod rules;
 mod values;

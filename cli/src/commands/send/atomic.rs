@@ -10,7 +10,7 @@ use super::connections::Connections;
 use super::input::record_builder;
 use super::options::split;
 use super::sender::{Channel, ChannelSender};
-use super::{SHUTDOWN, connect_timeout, failures, start_node, values};
+use super::{SHUTDOWN, connect_timeout, failures, start_node};
 use crate::advice::errors::{KEY_OPTIONS, with_outcome};
 use crate::args;
 use crate::connect::existing;
@@ -49,13 +49,9 @@ pub(super) async fn run(args: &args::Send, target: &Target, status: Status) -> R
     }
     let (is_holder, limit) = (node.is_holder() && !args.in_cluster, connect_timeout(args, target, &node)?);
     let outcome = || if sender.is_unreached() { NOTHING } else { UNKNOWN };
-    let appending = async {
-        values::refuse_text(&node, args, target).await?;
-        anyhow::Ok(append.await)
-    };
     let appended = tokio::select! {
         biased;
-        appended = appending => appended?,
+        appended = append => appended,
         error = failures::connection_lost(is_holder, events, target, limit, args.wait.is_some(), status) => {
             return Err(with_outcome(error, outcome()));
         }

@@ -87,7 +87,7 @@ pub(super) async fn report(
 /// Whether records have waited for a while.
 async fn is_waiting(sender: &Sender) -> bool {
     match sender.publisher() {
-        Some(publisher) => timeout(PATIENCE, publisher.flush()).await.is_err(),
+        Some(publisher) => timeout(PATIENCE, publisher.settled()).await.is_err(),
         None => sender.shortage().is_some(),
     }
 }

@@ -12,7 +12,7 @@ use netchan_proto::limits::{MAX_KEY, MAX_PAYLOAD};
 
 use super::failures::with_advice;
 use super::sender::{Channel, ChannelSender};
-use super::{full, values};
+use super::{full, keys};
 
 /// Characters of a reason. It may quote the line.
 const MAX_REASON: usize = 1000;
@@ -48,7 +48,7 @@ impl Marked {
     async fn may_have_key(&mut self) -> Result<bool> {
         let keys = match self.keys {
             Some(keys) => keys,
-            None => *self.keys.insert(values::keys_of(&self.node, &self.target).await),
+            None => *self.keys.insert(keys::keys_of(&self.node, &self.target).await),
         };
         if keys == Keys::Latest {
             bail!(

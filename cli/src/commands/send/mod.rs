@@ -18,13 +18,13 @@ mod forgotten;
 mod full;
 mod input;
 mod invalid;
+mod keys;
 mod marked;
 mod options;
 mod rate;
 mod sender;
 mod sending;
 mod sources;
-mod values;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -74,6 +74,10 @@ const LAST_PLACE: Duration = Duration::from_millis(500);
 
 /// How long `--acks` waits for records that are under way when sending fails.
 const LAST_ACKS: Duration = Duration::from_secs(1);
+
+/// How long the input waits for another node to tell its channel's rules, by which a refused line is named and ends the command. After that,
+/// lines are queued, so that a slow node does not hold up the writer of a pipe.
+const RULES_TIME: Duration = Duration::from_secs(2);
 
 /// The program is to run again with the same arguments: only a start asks the channel how far each file is.
 #[derive(Debug, thiserror::Error)]
@@ -137,7 +141,10 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut lost = Box::pin(lost);
 
     let reading = async {
-        values::refuse_text(&node, &args, &target).await?;
+        tokio::select! {
+            _ = timeout(RULES_TIME, sender.reached()) => {}
+            () = connections.first_failure() => {}
+        }
         input.read(&sender, channel, &options, status).await
     };
     let reading = tokio::select! {

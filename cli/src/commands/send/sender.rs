@@ -40,6 +40,9 @@ impl Channel<'_> {
         if let Some(producer) = producer {
             builder = builder.producer(producer);
         }
+        if args.whole || args.json || args.cutting.delimiter.is_some() {
+            builder = builder.encoded();
+        }
         if args.in_cluster {
             builder = builder.in_cluster();
         }

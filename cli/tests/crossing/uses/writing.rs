@@ -8,6 +8,9 @@ pub(super) const USES: &[Use] = &[
     of(&["send"], "send", lines),
     of(&["send"], "send to an address", remote),
     of(&["send"], "send a line without a key", without_key),
+    of(&["send"], "send a line that is no JSON", not_json),
+    of(&["send"], "send a key of 1,025 bytes", long_key),
+    of(&["send"], "send a key to another partition", foreign_key),
     of(&["send"], "send --delay", delayed),
     of(&["send"], "send --queue", |world| protected(world, "--queue", ".retention.queue")),
     of(&["send"], "send --keys indexed", |world| protected(world, "--keys indexed", r#".keys != "none""#)),
@@ -41,6 +44,36 @@ fn without_key(world: &mut World) -> Outcome {
         world.model.records.push(before);
     }
     sent.map(|_| world.model.records.push(keyless))
+}
+
+/// Sends a record that breaks a rule of the channel.
+fn refused(world: &mut World, target: &str, record: Record) -> Outcome {
+    world.run(&format!("up; {} | netchan send $AT/{target} -K ' '", print_lines(&[record])))?;
+    world.wrong("the channel has taken the record")
+}
+
+fn not_json(world: &mut World) -> Outcome {
+    if !world.model.is_json {
+        return Err(End::Senseless("only a channel of JSON looks at its payloads"));
+    }
+    refused(world, "x $SPLIT", Record { key: "ann".to_owned(), value: Some("dark".to_owned()) })
+}
+
+fn long_key(world: &mut World) -> Outcome {
+    if !world.model.has_index {
+        return Err(End::Senseless("only an index limits keys to that"));
+    }
+    let record = Record { key: "k".repeat(1025), ..world.draft("long") };
+    refused(world, "x $SPLIT", record)
+}
+
+fn foreign_key(world: &mut World) -> Outcome {
+    if !world.model.has_partitions || !world.model.has_index {
+        return Err(End::Senseless("only partitions with an index keep to their keys"));
+    }
+    let other = 1 - netchan::Partitions::new(2).unwrap().of_key(b"ann");
+    let record = world.draft("ann");
+    refused(world, &format!("x@{other}"), record)
 }
 
 fn delayed(world: &mut World) -> Outcome {

@@ -4,6 +4,7 @@ mod each_key;
 mod kills;
 mod load;
 mod release;
+mod rules;
 mod settings;
 
 use std::fs;

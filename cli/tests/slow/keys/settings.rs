@@ -122,9 +122,10 @@ fn text_is_not_sent_into_a_channel_of_binary_values() {
         node.sender("numbers").typed::<u64>().open().await.unwrap();
         node.shutdown(crate::program::TIMEOUT).await.unwrap();
     });
-    assert_fails(&dir, "send numbers", 1, "has values in postcard");
-    let _node = dir.serve("");
-    assert_fails(&dir, "send numbers", 1, "has values in postcard");
+    assert_fails(&dir, "send numbers", 1, "send encoded bytes with --whole");
+    let (_node, address) = dir.serve("");
+    assert_fails(&dir, "send numbers", 1, "send encoded bytes with --whole");
+    assert_fails(&dir, &format!("send {address}/numbers"), 1, "send encoded bytes with --whole");
     dir.run_with_stdin("send numbers --whole", &[7]).success();
     assert_eq!(super::json(&dir, "info numbers")["next"], 1);
 }

@@ -11,9 +11,9 @@ use hyper::http::request::Parts;
 use netchan::{
     AsRecord, Error, ErrorKind, NewRecord, Offset, Permissions, Position, ProducerId, RecordRef, Sender,
 };
+use netchan_proto::rules::PayloadRule;
 
 use super::channel::{Channel, Found, State};
-use super::chunk::validate_json;
 use super::headers::{
     self, CLOSED, MediaType, NEXT_OFFSET, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_SEQ, StreamOffset,
 };
@@ -267,23 +267,16 @@ impl Append {
     }
 }
 
-/// Refuses whole records that the channel cannot take, or that would stop its readers.
+/// Names the record for which the log would refuse the whole append.
 fn checked<'a>(records: &'a [NewRecord], state: &State) -> Result<Vec<RecordRef<'a>>, Refusal> {
-    let is_json = state.config.media_type.is_json();
+    let rule = if state.config.media_type.is_json() { PayloadRule::Json } else { PayloadRule::Any };
     let check = |(index, record): (usize, &'a NewRecord)| {
-        let (is_deletion, record) = (record.headers().is_deletion(), record.as_record());
+        let record = record.as_record();
         record.check().map_err(|why| wrong_record(index, why))?;
         if record.key.is_none() {
             state.accept_keyless()?;
         }
-        if is_json && !(is_deletion && record.key.is_some() && record.payload.is_empty()) {
-            validate_json(record.payload).map_err(|why| {
-                wrong_record(
-                    index,
-                    format!("the channel needs JSON, but the text of `payload` is none ({why})"),
-                )
-            })?;
-        }
+        rule.check(&record).map_err(|why| wrong_record(index, format!("`payload`: {why}")))?;
         Ok(record)
     };
     records.iter().enumerate().map(check).collect()

@@ -74,7 +74,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Refuses records without a key before the log does, which would end a sender that has a connection.
+    /// Refuses a request whose records have no keys, before it has changed anything, and names the routes for keys.
     pub(super) fn accept_keyless(&self) -> Result<(), Refusal> {
         let message = "the channel keeps the latest record of each key, so each needs one: use /v1/key/NAME?key=KEY or /v1/records/NAME";
         if self.is_latest { Err(Refusal::new(StatusCode::CONFLICT, "needs_key", message)) } else { Ok(()) }
@@ -123,7 +123,7 @@ impl Channel {
     }
 
     pub(super) fn sender(&self) -> SenderBuilder {
-        self.node.sender(&self.target).create(false).give_up_after(PATIENCE)
+        self.node.sender(&self.target).create(false).encoded().give_up_after(PATIENCE)
     }
 
     pub(super) fn receiver(&self, start: Start) -> ReceiverBuilder {

@@ -80,6 +80,18 @@ impl Site {
         self.node.sender(channel).open().await.unwrap().append(records.iter().copied()).await.unwrap();
     }
 
+    /// Stores records as a copy does, whose payloads are not checked.
+    pub(crate) async fn copy_into(
+        &self,
+        channel: &str,
+        records: impl IntoIterator<Item = impl netchan::AsRecord>,
+    ) {
+        let sender = netchan::lane::Lane::open_sender(self.node.sender(channel), netchan::LogId([1; 16]))
+            .await
+            .unwrap();
+        sender.append(records).note(netchan::Note::new("copy1 0 0 1").unwrap()).await.unwrap();
+    }
+
     pub(crate) async fn has(&self, channel: &str) -> bool {
         self.node.channels("").await.unwrap().iter().any(|info| info.name.as_str() == channel)
     }

@@ -97,7 +97,7 @@ async fn a_channel_that_was_created_again_is_another_log() {
 async fn a_read_of_json_ends_before_a_record_that_is_something_else() {
     let site = Site::new().await;
     site.call("PUT a", &[], "").await.is(201);
-    site.send("a", &["0", "1,2", "3"]).await;
+    site.copy_into("a", ["0", "1,2", "3"]).await;
     let before = site.get("a?offset=-1").await.has("stream-up-to-date", "");
     let error =
         site.get(&format!("a?offset={}", before.offset())).await.is(422).error("invalid_record").await;
@@ -111,7 +111,7 @@ async fn a_long_response_is_broken_off_at_a_problem_and_its_retry_ends_before_it
     let (site, value) = (Site::new().await, format!("{:?}", "x".repeat(300_000)));
     site.call("PUT a", &[], "").await.is(201);
     for record in [&value, &value, "{", &value, &value] {
-        site.send("a", &[record]).await;
+        site.copy_into("a", [record]).await;
     }
     assert!(site.get("a").await.is(200).body().await.is_err());
     let before = site.get("a?offset=-1").await.is(200).has("stream-up-to-date", "");

@@ -142,8 +142,7 @@ async fn a_value_has_the_type_of_its_channel() {
     site.key("PUT", "k", &[], "\u{feff} [] ").await.is(204);
     assert_eq!(site.value("k").await, "[]");
 
-    let sender = site.node.sender("a").open().await.unwrap();
-    sender.append([NewRecord::new("<html>").key("k")]).await.unwrap();
+    site.copy_into("a", [NewRecord::new("<html>").key("k")]).await;
     let invalid = site.key("GET", "k", &[], "").await.is(422);
     site.key("PUT", "k", &[&if_match(&invalid)], "1").await.is(204);
 

@@ -205,7 +205,7 @@ async fn a_long_response_has_a_length_in_http_1_0() {
         assert!(reply.has("content-length", &all.len().to_string()).text().await == all, "{path}");
     }
     let all = site.read("a").await;
-    site.send("a", &["no JSON"]).await;
+    site.copy_into("a", ["no JSON"]).await;
     get("a").await.is(400).has("stream-next-offset", "");
     let before = get("a?offset=-1").await.has("stream-up-to-date", "");
     get(&format!("a?offset={}", before.offset())).await.is(422);

@@ -124,9 +124,9 @@ async fn json_and_times_are_taken_as_people_write_them() {
     let site = Site::new().await;
     site.call("PUT a", &[], "{\r\n}").await.is(201);
     assert_eq!(site.read("a?format=lines").await, "{  }\n");
-    site.send("a", &["\u{feff}1"]).await;
+    site.copy_into("a", ["\u{feff}1"]).await;
     assert_eq!(site.read("a?since=2020-03-01T09:00:00+01:00").await, "[{\r\n},1]");
-    site.send("a", &["", "2"]).await;
+    site.copy_into("a", ["", "2"]).await;
     assert!(site.get("a").await.body().await.is_err(), "a single request must not look complete");
 }
 

@@ -205,7 +205,7 @@ impl<'a> Reader<'a> {
             }
             if subject::covers(self.wanted, &message.subject) && !self.bridge.skipped.contains(&sequence) {
                 let record = message.to_record(&self.bridge.subject);
-                if let Err(why) = record.as_record().check() {
+                if let Err(why) = self.sender.check(&record.as_record()) {
                     result = Err(Error::Message { sequence, why: why.to_string() });
                     break;
                 }

@@ -147,6 +147,7 @@ impl<'a> Copier<'a> {
     /// The next copier continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<Copied> {
         let mut lane = Lane::resume(self.sender.clone(), self.log, Error::Unusable).await?;
+        lane.compare_contents(lane::content_of(&mut self.receiver)).await?;
         if let Some(position) = lane.position() {
             self.receiver.seek(Start::Resume(position));
             self.first = None;

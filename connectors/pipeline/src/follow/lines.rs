@@ -38,6 +38,8 @@ pub struct Lines {
     sent_until: Option<Timestamp>,
     /// A part of a line that is too long has come, and its end has not.
     is_in_excess: bool,
+    /// The channel has refused a line since the last note of [`store_note`](Self::store_note).
+    needs_note: bool,
     /// The last record borrows from these.
     object: Vec<u8>,
     after_loss: Option<RecordBuilder>,
@@ -59,6 +61,7 @@ impl Lines {
             is_after_loss: false,
             sent_until: None,
             is_in_excess: false,
+            needs_note: false,
             object: Vec::new(),
             after_loss: None,
         }
@@ -133,6 +136,18 @@ impl Lines {
         self.is_after_loss = false;
     }
 
+    /// The channel has refused a record.
+    pub fn count_refused(&mut self) {
+        self.needs_note = true;
+    }
+
+    /// Returns true if the place of the next line must be stored before it is sent. A run that continued from an earlier place would
+    /// count a refused line among those that the channel has.
+    #[inline]
+    pub fn needs_note(&self) -> bool {
+        self.needs_note
+    }
+
     /// Sees the next bytes of a line that is too long. The lines after it may need the event time at its beginning.
     pub fn pass_excess(&mut self, bytes: &[u8]) {
         if !std::mem::replace(&mut self.is_in_excess, true) {
@@ -150,9 +165,10 @@ impl Lines {
     ///
     /// # Errors
     /// The sender has ended.
-    pub async fn store_note(&self, sender: &Sender, note: Option<String>) -> Result<()> {
+    pub async fn store_note(&mut self, sender: &Sender, note: Option<String>) -> Result<()> {
         let Some(note) = note.filter(|_| self.skip == 0) else { return Ok(()) };
         let note = Note::new(note).map_err(|error| Error::Unusable(error.to_string()))?;
+        self.needs_note = false;
         Ok(sender.note(self.sequence, note).await?)
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan::{ErrorKind, LogId, Node, ProducerId, Sender};
+use netchan::{ErrorCause, ErrorKind, LogId, Node, ProducerId, Sender};
 use netchan_formats::{InputError, LineFormat, RecordBuilder, RecordDefaults};
 use netchan_tail::{Begin, EventKind, Records};
 use tokio::task::JoinSet;
@@ -142,11 +142,18 @@ impl Sink for Senders<'_> {
     async fn send(&mut self, log: usize, records: &Records) -> Result<()> {
         for (piece, index) in records.chunk.pieces().zip(0..) {
             let Log { sender, lines, .. } = self.log(log);
+            if lines.needs_note() {
+                lines.store_note(sender, records.note_before(piece, index, lines.sequence())).await?;
+            }
             lines.read += 1;
             let sent = match lines.record(piece) {
                 Ok(None) => continue,
                 Ok(Some(record)) => match sender.send(record).await {
                     Err(error) if error.kind() == ErrorKind::TooLarge => Err(error.to_string()),
+                    Err(error) if error.why() == Some(ErrorCause::RefusedRecord) => {
+                        lines.count_refused();
+                        Err(error.to_string())
+                    }
                     sent => Ok(sent?),
                 },
                 Err(why) => Err(why.to_string()),

@@ -211,7 +211,7 @@ impl Log {
         if len.is_some() || self.is_note_due(cx) {
             self.checkpoint(cx, true, len);
         }
-        let note = self.note(cx, None).filter(|_| cx.options.needs_utf8 && !cx.options.skips_invalid);
+        let note = self.note(cx, None);
         let is_marked = cx.options.table.is_some() || names::is_json(&self.ledger.path);
         let Some(reading) = &mut self.reading else { return };
         let start = note.map(|note| Box::new((note, reading.reader.ends.clone())));

@@ -57,6 +57,6 @@ pub async fn declare<Rt: Runtime>(
             None => Ok(()),
         }
     };
-    // Bytes can be sent regardless of the content.
+    // The channel's rules decide which of the records it takes.
     declared.await.or_else(|error| if error.kind() == ErrorKind::Content { Ok(()) } else { Err(error) })
 }

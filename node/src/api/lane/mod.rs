@@ -18,8 +18,9 @@ use std::task::Poll;
 
 use netchan_proto::batch::AtomicBatch;
 use netchan_proto::copy::{Progress, producer_id};
+use netchan_proto::rules::{PayloadRule, Sends};
 use netchan_proto::wire::Note;
-use netchan_proto::{AsRecord, LogId, Offset, Position, RecordBatch, RecordRef};
+use netchan_proto::{AsRecord, Content, LogId, Offset, Position, RecordBatch, RecordRef};
 
 pub use self::content::{common_content, content_of, declare};
 pub(crate) use self::trail::Trail;
@@ -76,7 +77,7 @@ impl Lane {
     /// It does not wait for an answer, so that the round trips of many lanes can overlap.
     pub async fn open_sender<Rt: Runtime>(to: SenderBuilder<Rt>, log: LogId) -> Result<Sender, Error> {
         let producer = producer_id(&to.target.clone()?.name, log);
-        to.producer(producer).opened().await
+        to.producer(producer).copying().opened().await
     }
 
     /// Asks the destination how far that sender has copied `log`. `unusable` makes the error for a note that no copy has written.
@@ -91,6 +92,19 @@ impl Lane {
         let trail =
             sender.publisher().map(|it| Arc::new(Trail::new(Arc::clone(it.queue()), progress.position())));
         Ok(Lane { log, sender, progress, trail, span: None, has_noted: false, has_loss: false })
+    }
+
+    /// Has the payloads checked like any sender's, if the source is not of the destination's kind. Its own records pass as they are.
+    pub async fn compare_contents(
+        &self,
+        source: impl Future<Output = Result<Option<Content>, Error>>,
+    ) -> Result<(), Error> {
+        let Some(queue) = self.sender.publisher().map(|publisher| publisher.queue()) else { return Ok(()) };
+        let rule = queue.announced().payload;
+        if rule != PayloadRule::Any && rule != PayloadRule::of(source.await?.as_ref()) {
+            queue.set_sends(Sends::Bytes);
+        }
+        Ok(())
     }
 
     pub(crate) fn trail(&self) -> Option<Arc<Trail>> {

@@ -162,7 +162,7 @@ impl Sender {
     pub(crate) fn append_by(&self, fill: impl FnOnce(Push<'_>) -> Result<(), Error>) -> Append {
         let mut batch = AtomicBatch::default();
         let filled = fill(&mut |record| {
-            self.accept_bytes()?;
+            self.accept_bytes(&record)?;
             batch.push(&record).map_err(|error| self.too_large(error))
         });
         Append {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use netchan_proto::batch::known_headers::DEADLINE;
 use netchan_proto::limits::CREDIT_WINDOW;
-use netchan_proto::{AsRecord, ChannelName, CursorName, Offset, Record, Timestamp, wire};
+use netchan_proto::{AsRecord, ChannelName, CursorName, Offset, Record, RecordRef, Timestamp, wire};
 
 use super::Sender;
 use crate::client::chosen_log::ChosenLog;
@@ -248,6 +248,15 @@ impl<T> fmt::Debug for Call<T> {
 }
 
 impl Sender {
+    /// The node checks the other rules, for the calls that it stores.
+    fn check_call(&self, job: &RecordRef<'_>) -> Result<(), Error> {
+        self.accept_bytes(job)?;
+        if let Some(publisher) = self.publisher() {
+            self.check_encoded(publisher.queue().announced().payload, job)?;
+        }
+        job.check().map_err(|error| Error::from(error).of(self.name()))
+    }
+
     /// Sends a job to the [workers](crate::api::worker) of the channel, and waits for the result of the one that gets it.
     ///
     /// # Errors
@@ -265,8 +274,7 @@ impl Sender {
     /// ```
     pub fn call(&self, job: impl AsRecord) -> Call {
         let job = job.as_record();
-        let checked =
-            self.accept_bytes().and(job.check().map_err(|error| Error::from(error).of(self.name())));
+        let checked = self.check_call(&job);
         Call {
             callers: self.callers.clone(),
             group: CursorName::new(DEFAULT_GROUP).map_err(Error::from),

@@ -18,6 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use netchan_proto::rules::{PayloadRule, Sends};
 use netchan_proto::wire::Note;
 use netchan_proto::{AsRecord, ChannelName, LogInfo, Offset, RecordRef};
 use netchan_store::{AppendError, Log};
@@ -68,6 +69,7 @@ pub struct Sender {
     callers: Option<Arc<Callers>>,
     /// Set in the sender that an encrypting handle dereferences to.
     refuses_bytes: bool,
+    sends: Sends,
 }
 
 #[derive(Clone)]
@@ -92,7 +94,7 @@ impl Sender {
     }
 
     fn new(to: Destination) -> Sender {
-        Sender { to, borrowed: None, _node: None, callers: None, refuses_bytes: false }
+        Sender { to, borrowed: None, _node: None, callers: None, refuses_bytes: false, sends: Sends::Bytes }
     }
 
     /// A clone that stores no payloads.
@@ -102,8 +104,43 @@ impl Sender {
 
     /// Every method that stores a payload calls this first.
     #[inline(always)]
-    fn accept_bytes(&self) -> Result<(), Error> {
-        if self.refuses_bytes { Err(not_encrypted(self.name())) } else { Ok(()) }
+    fn accept_bytes(&self, record: &RecordRef<'_>) -> Result<(), Error> {
+        if self.refuses_bytes {
+            return Err(not_encrypted(self.name()));
+        }
+        match &self.to {
+            // A log checks all other rules itself, and a publisher all.
+            Destination::Local { log, .. } => self.check_encoded(PayloadRule::of(log.content()), record),
+            Destination::Remote(_) => Ok(()),
+        }
+    }
+
+    /// Checks the one rule that a node cannot.
+    #[inline(always)]
+    fn check_encoded(&self, rule: PayloadRule, record: &RecordRef<'_>) -> Result<(), Error> {
+        if rule != PayloadRule::Encoded {
+            return Ok(());
+        }
+        rule.for_sender(self.sends).check(record).map_err(|rule| Error::from(rule).of(self.name()))
+    }
+
+    /// Sets what it knows about its payloads.
+    pub(crate) fn sending(self, sends: Sends) -> Sender {
+        Sender { sends, ..self }
+    }
+
+    /// Checks a record by the channel's rules, as far as they are known, without sending it.
+    #[doc(hidden)]
+    pub fn check(&self, record: &RecordRef<'_>) -> Result<(), Error> {
+        record.check()?;
+        match self.destination() {
+            Destination::Local { log, .. } => log
+                .rules()
+                .for_sender(self.sends)
+                .check(record)
+                .map_err(|rule| Error::from(rule).of(log.name())),
+            Destination::Remote(publisher) => publisher.queue().check(record),
+        }
     }
 
     /// Sets the function that runs blocking jobs, usually on another thread.
@@ -168,7 +205,8 @@ impl Sender {
     /// written or durable.
     ///
     /// # Errors
-    /// Why the channel does not accept the record. It was not sent.
+    /// Why the channel does not accept the record. It was not sent, and after [`ErrorCause::RefusedRecord`](crate::ErrorCause::RefusedRecord) the sender
+    /// goes on. If another node has not told the channel's rules yet, that error comes from the [`Sent`] or from [`flush`](Self::flush).
     ///
     /// # Cancel safety
     /// Cancel safe: if dropped before it is ready, nothing was sent.
@@ -196,8 +234,8 @@ impl Sender {
         record: R,
         append: impl Fn(&Log, &RecordRef<'_>) -> Result<Offset, AppendError>,
     ) -> Result<Sent, Error> {
-        self.accept_bytes()?;
         let record = record.as_record();
+        self.accept_bytes(&record)?;
         loop {
             return match self.destination() {
                 Destination::Local { log, .. } => match append(log, &record) {
@@ -206,7 +244,7 @@ impl Sender {
                     Err(error) => Err(Error::from(error).of(log.name())),
                 },
                 Destination::Remote(publisher) => match publisher.queue().push(&record, None) {
-                    Ok(sequence) => Ok(Sent::remote(Arc::clone(publisher.queue()), sequence)),
+                    Ok(number) => Ok(Sent::remote(Arc::clone(publisher.queue()), number)),
                     Err(Refused::Never(error)) => Err(error),
                     Err(Refused::Full) => {
                         let text = "the send queue is full; the record was not sent";
@@ -249,11 +287,11 @@ impl Sender {
         ticket: &mut Option<Ticket>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Sent, Error>> {
-        self.accept_bytes()?;
+        self.accept_bytes(record)?;
         match self.destination() {
             Destination::Remote(publisher) => {
                 match publisher.queue().push(record, Some((ticket, cx.waker()))) {
-                    Ok(sequence) => Poll::Ready(Ok(Sent::remote(Arc::clone(publisher.queue()), sequence))),
+                    Ok(number) => Poll::Ready(Ok(Sent::remote(Arc::clone(publisher.queue()), number))),
                     Err(Refused::Never(error)) => Poll::Ready(Err(error)),
                     Err(Refused::Full) => Poll::Pending,
                 }
@@ -285,7 +323,8 @@ impl Sender {
     ///
     /// # Errors
     /// [`ErrorKind::Poisoned`] if the channel's node has lost one of the records in a power failure, also in each
-    /// later call: send what is missing through a new sender.
+    /// later call: send what is missing through a new sender. It also fails, once, if the channel has refused queued records
+    /// for which no error was returned yet. All other records are durable then.
     ///
     /// # Cancel safety
     /// Cancel safe.

@@ -34,7 +34,7 @@ pub struct Sent(Place);
 #[derive(Clone)]
 enum Place {
     Local { log: Log, offset: Offset },
-    Remote { queue: Arc<publisher::SendQueue>, sequence: u64 },
+    Remote { queue: Arc<publisher::SendQueue>, number: u64 },
 }
 
 impl Sent {
@@ -42,8 +42,8 @@ impl Sent {
         Sent(Place::Local { log, offset })
     }
 
-    pub(crate) fn remote(queue: Arc<publisher::SendQueue>, sequence: u64) -> Sent {
-        Sent(Place::Remote { queue, sequence })
+    pub(crate) fn remote(queue: Arc<publisher::SendQueue>, number: u64) -> Sent {
+        Sent(Place::Remote { queue, number })
     }
 
     /// The record's offset. On a channel of another node it is known once the record is acknowledged. It is
@@ -53,7 +53,7 @@ impl Sent {
     pub fn offset(&self) -> Option<Offset> {
         match &self.0 {
             Place::Local { offset, .. } => Some(*offset),
-            Place::Remote { queue, sequence } => queue.offset_of(*sequence),
+            Place::Remote { queue, number } => queue.offset_of(*number),
         }
     }
 
@@ -69,7 +69,7 @@ impl Sent {
     /// [`Durability`](netchan_proto::Durability).
     ///
     /// # Errors
-    /// Like [`Sender::flush`](crate::Sender::flush), if the channel's node has lost this record or an earlier one of the same sender.
+    /// Like [`Sender::flush`](crate::Sender::flush), if the channel's node has lost or refused this record or an earlier one of the same sender.
     ///
     /// # Cancel safety
     /// Cancel safe.
@@ -80,8 +80,8 @@ impl Sent {
     fn reached(&self, mark: Watermark, level: AckLevel) -> AckFuture {
         match &self.0 {
             Place::Local { log, offset } => AckFuture::local(log, mark, offset.plus(1)),
-            Place::Remote { queue, sequence } => {
-                AckFuture::remote(publisher::Reached::new(Arc::clone(queue), Some(*sequence), level))
+            Place::Remote { queue, number } => {
+                AckFuture::remote(publisher::Reached::new(Arc::clone(queue), Some(*number), level))
             }
         }
     }

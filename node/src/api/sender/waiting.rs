@@ -101,7 +101,7 @@ impl Sender {
     /// # Cancel safety
     /// Not cancel safe: if dropped after its first poll, the record may have been sent, at most once.
     pub async fn send_to<R: AsRecord>(&self, receivers: usize, record: R) -> Result<Sent, Error> {
-        self.accept_bytes()?;
+        self.accept_bytes(&record.as_record())?;
         let (log, registry) = self.attended()?;
         let (offset, waiting) = poll_fn(|cx| {
             loop {

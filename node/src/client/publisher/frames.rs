@@ -5,7 +5,7 @@ use std::ops::Range;
 use netchan_proto::client::{ClientError, PublisherEvent};
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::CREDIT_WINDOW;
-use netchan_proto::wire::{PublishOpened, Reply, StreamId};
+use netchan_proto::wire::{ErrorFrame, PublishOpened, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant};
 use netchan_store::AppendError;
 
@@ -42,7 +42,10 @@ impl PublisherStream {
                 });
                 self.on_reply(id, reply);
             }
-            frame => return self.pass_on(frame, reconnect, now).or_else(|error| self.on_error(error)),
+            frame => {
+                let was_open = !self.publication.is_opening();
+                return self.pass_on(frame, reconnect, now).or_else(|error| self.on_error(error, was_open));
+            }
         }
         Ok(())
     }
@@ -84,7 +87,7 @@ impl PublisherStream {
     }
 
     fn on_opened(&mut self, opened: PublishOpened, lost: Option<Range<u64>>, reconnect: &mut Reconnect) {
-        let PublishOpened { log, durability, next_sequence, note, known, .. } = opened;
+        let PublishOpened { log, durability, next_sequence, note, known, rules, .. } = opened;
         let has_moved = std::mem::take(&mut self.is_moving);
         self.queue.set_log(log);
         if !std::mem::replace(&mut self.was_opened, true) {
@@ -94,6 +97,14 @@ impl PublisherStream {
             self.queue.events.push(Event::Resumed { at: next_sequence });
         }
         reconnect.connection().inspect(|connection| self.queue.set_serves(connection.peer_serves()));
+        // Before `begin`, which lets appends and the records of a named producer in.
+        match self.broken_rule.take() {
+            _ if rules != self.queue.announced() => {
+                self.queue.set_rules(rules, || self.publication.take_back())
+            }
+            Some(why) => return self.finish(why),
+            None => {}
+        }
         self.queue.begin(Producer { id: self.queue.producer, next_sequence, note });
         if let Some(lost) = lost {
             self.queue.events.push(Event::RolledBack { from: lost.start, to: lost.end });
@@ -122,7 +133,14 @@ impl PublisherStream {
         request.reply.send(reply);
     }
 
-    fn on_error(&mut self, error: ClientError) -> Result<(), ClientError> {
+    fn may_be_new_rule(&self, code: ErrorCode) -> bool {
+        matches!(code, ErrorCode::DENIED | ErrorCode::CONTENT)
+            && self.broken_rule.is_none()
+            && self.publication.has_records()
+            && !self.queue.can_resume()
+    }
+
+    fn on_error(&mut self, error: ClientError, was_open: bool) -> Result<(), ClientError> {
         let why = client_error(&error, &self.queue.name);
         if let (ClientError::Refused(error), ErrorKind::DiskFull) = (&error, why.kind()) {
             self.queue.set_shortage(&error.text);
@@ -133,6 +151,10 @@ impl PublisherStream {
                 // No record is lost. The publisher stays for requests.
                 self.is_sealed = true;
                 self.queue.set_refusal(Some(why));
+            }
+            ClientError::Refused(refusal) if was_open && self.may_be_new_rule(refusal.code) => {
+                self.broken_rule = Some(why);
+                return Err(ClientError::Refused(ErrorFrame { retryable: true, ..refusal.clone() }));
             }
             _ if error.is_retryable() => return Err(error),
             _ => self.finish(why),

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use netchan_proto::wire::{AckLevel, Note};
 use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId};
 
-use super::queue::{Producer, ReplyValue, RequestKind, SendQueue};
+use super::queue::{Producer, ReplyValue, Reports, RequestKind, SendQueue};
 use super::waiters::Ticket;
 use crate::error::{Error, ErrorKind};
 use crate::event::Events;
@@ -126,7 +126,14 @@ impl Publisher {
     /// # Cancel safety
     /// Cancel safe: it only waits.
     pub fn flush(&self) -> Reached {
-        Reached::new(Arc::clone(self.queue()), self.queue().last_sequence(), AckLevel::Durable)
+        Reached::new(Arc::clone(self.queue()), self.queue().last_number(), AckLevel::Durable)
+            .reporting(Reports::Earlier)
+    }
+
+    /// As [`flush`](Self::flush), but it leaves the error for refused records to that.
+    #[doc(hidden)]
+    pub fn settled(&self) -> Reached {
+        self.flush().reporting(Reports::Nothing)
     }
 
     /// Ready when the publisher has ended, or the node has lost some of its records.
@@ -178,12 +185,18 @@ pub struct Reached {
     /// The sequence of the last record. `None` if nothing was sent: ready at once.
     last: Option<u64>,
     level: AckLevel,
+    reports: Reports,
     ticket: Option<Ticket>,
 }
 
 impl Reached {
     pub(crate) fn new(queue: Arc<SendQueue>, last: Option<u64>, level: AckLevel) -> Reached {
-        Reached { queue, last, level, ticket: None }
+        Reached { queue, last, level, reports: Reports::OwnAndEarlier, ticket: None }
+    }
+
+    pub(super) fn reporting(mut self, reports: Reports) -> Reached {
+        self.reports = reports;
+        self
     }
 }
 
@@ -191,9 +204,9 @@ impl Future for Reached {
     type Output = Result<(), Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Reached { queue, last, level, ticket } = &mut *self;
+        let Reached { queue, last, level, reports, ticket } = &mut *self;
         match *last {
-            Some(last) => queue.poll_reached(last, *level, ticket, cx.waker()),
+            Some(last) => queue.poll_reached(last, *level, *reports, ticket, cx.waker()),
             None => Poll::Ready(Ok(())),
         }
     }

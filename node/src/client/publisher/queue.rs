@@ -5,21 +5,25 @@
 
 mod appends;
 mod budget;
+mod refusals;
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Poll, Waker};
+use std::task::{Poll, Waker, ready};
 
 use netchan_proto::client::parts::{Outbox, Queued};
+use netchan_proto::rules::{Rules, Sends};
 use netchan_proto::wire::{AckLevel, Note, PublishAck};
 use netchan_proto::{ChannelName, LogId, LogInfo, Offset, ProducerId, RecordRef};
 
 use self::appends::Undecided;
 use self::budget::Loan;
 pub(crate) use self::budget::MemoryBudget;
+use self::refusals::Refusals;
+pub(crate) use self::refusals::Reports;
 use super::waiters::{Ticket, Waiters};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Events, Source};
@@ -107,6 +111,12 @@ struct State {
     first_end: Option<Offset>,
     /// From the last PUBLISH_OPENED.
     log: Option<LogId>,
+    /// From the last PUBLISH_OPENED too.
+    announced: Rules,
+    sends: Sends,
+    /// Those of the announced rules that hold for this sender, if there are any.
+    rules: Option<Rules>,
+    refusals: Refusals,
     /// The node of the last connection supports atomic appends.
     serves_appends: bool,
     serves_key_conditions: bool,
@@ -170,7 +180,7 @@ impl SendQueue {
         &self.name
     }
 
-    /// Adds a record, and returns its sequence. If there is no room, the task in `waiting` is woken when there is.
+    /// Adds a record, and returns its [number](refusals). If there is no room, the task in `waiting` is woken when there is.
     #[inline]
     pub(crate) fn push(
         &self,
@@ -184,16 +194,18 @@ impl SendQueue {
             state.tell_end();
             return Err(Refused::Never(error));
         }
+        state.check_rules(record, &self.name).map_err(Refused::Never)?;
         let Some(sequence) = state.outbox.push(record).or_else(|| state.push_on_loan(record)) else {
             if let Some((ticket, waker)) = waiting {
                 state.waiting_room.wait(0, ticket, waker);
             }
             return Err(Refused::Full);
         };
+        let number = state.refusals.number(sequence);
         let driver = if state.is_idle { state.driver_to_wake() } else { None };
         drop(state);
         wake_one(driver);
-        Ok(sequence)
+        Ok(number)
     }
 
     /// Takes its memory from `budget`, instead of having a limit of its own.
@@ -256,12 +268,33 @@ impl SendQueue {
     /// Ready when this record and all before it are acknowledged at `level`, or one of them never will be.
     pub(super) fn poll_reached(
         &self,
+        number: u64,
+        level: AckLevel,
+        reports: Reports,
+        ticket: &mut Option<Ticket>,
+        waker: &Waker,
+    ) -> Poll<Result<(), Error>> {
+        let mut state = lock(&self.state);
+        if matches!(reports, Reports::Own | Reports::OwnAndEarlier) {
+            state.refusals.check_own(number, &self.name)?;
+        }
+        if let Some(sequence) = state.refusals.sequence(number.saturating_add(1)).checked_sub(1) {
+            ready!(self.poll_sequence(&mut state, sequence, level, ticket, waker))?;
+        }
+        if matches!(reports, Reports::Earlier | Reports::OwnAndEarlier) {
+            state.refusals.check_up_to(number, &self.name)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_sequence(
+        &self,
+        state: &mut State,
         sequence: u64,
         level: AckLevel,
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<(), Error>> {
-        let mut state = lock(&self.state);
         if level == AckLevel::Durable && state.lost.as_ref().is_some_and(|lost| lost.start <= sequence) {
             state.check_loss(&self.name)?;
         }
@@ -290,8 +323,12 @@ impl SendQueue {
     }
 
     /// The offset of an acknowledged record, if it is still remembered.
-    pub(crate) fn offset_of(&self, sequence: u64) -> Option<Offset> {
+    pub(crate) fn offset_of(&self, number: u64) -> Option<Offset> {
         let state = lock(&self.state);
+        if state.refusals.get(number).is_some() {
+            return None;
+        }
+        let sequence = state.refusals.sequence(number);
         let index = state.acked.partition_point(|range| range.first <= sequence).checked_sub(1)?;
         let range = state.acked.get(index)?;
         let position = sequence - range.first;
@@ -315,9 +352,10 @@ impl SendQueue {
         state.ended.is_some() && state.untold.is_none()
     }
 
-    /// The number of acknowledged records that the node has lost, unless the program has got an error for them.
+    /// The number of records that the node has lost or refused, unless the program has got an error for them.
     pub(crate) fn lost_untold(&self) -> u64 {
-        lock(&self.state).lost_untold
+        let state = lock(&self.state);
+        state.lost_untold + state.refusals.untold()
     }
 
     /// The number of records that are not known to be durable.
@@ -326,11 +364,12 @@ impl SendQueue {
         state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(state.durable))
     }
 
-    /// The sequence of the last record, if there was one in this run.
-    pub(super) fn last_sequence(&self) -> Option<u64> {
+    /// The number of the last record, if there was one in this run.
+    pub(super) fn last_number(&self) -> Option<u64> {
         let state = lock(&self.state);
         let first = state.producer.as_ref().map_or(0, |producer| producer.next_sequence);
-        state.outbox.next_sequence().filter(|next| *next > first).map(|next| next - 1)
+        let next = state.refusals.number(state.outbox.next_sequence()?);
+        (next > first).then(|| next - 1)
     }
 
     /// Ready when publishing has begun and the first `decisions` appends are decided, or the publisher has failed.
@@ -361,6 +400,9 @@ impl SendQueue {
         // Programs take these two for an orderly end.
         if ended.as_ref().is_some_and(|error| matches!(error.kind(), ErrorKind::Closed | ErrorKind::Sealed)) {
             state.check_loss(&self.name)?;
+            if state.outbox.bytes() == 0 {
+                state.refusals.check_up_to(u64::MAX, &self.name)?;
+            }
         }
         match &ended {
             Some(error) if error.kind() != ErrorKind::Closed => Poll::Ready(Err(error.clone())),
@@ -643,6 +685,17 @@ impl Drop for SendQueue {
 }
 
 impl State {
+    fn apply_rules(&mut self) {
+        let rules = self.announced.for_sender(self.sends);
+        self.rules = (!rules.is_empty()).then_some(rules);
+    }
+
+    #[inline]
+    fn check_rules(&self, record: &RecordRef<'_>, name: &ChannelName) -> Result<(), Error> {
+        let Some(rules) = &self.rules else { return Ok(()) };
+        rules.check(record).map_err(|rule| Error::from(rule).of(name))
+    }
+
     #[cold]
     fn push_on_loan(&mut self, record: &RecordRef<'_>) -> Option<u64> {
         while self.loan.as_mut()?.grow(&mut self.outbox) {

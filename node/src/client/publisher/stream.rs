@@ -54,6 +54,8 @@ pub(crate) struct PublisherStream {
     pub(super) is_moving: bool,
     /// The node has refused its records, and has taken none since.
     pub(super) is_refused: bool,
+    /// The node has refused a record, perhaps by a rule that is newer than the stream. The next stream tells.
+    pub(super) broken_rule: Option<Error>,
     /// The node has let its window grow, and the size up to which the queue follows that.
     pub(super) is_distant: bool,
     pub(super) max_window: u64,
@@ -101,6 +103,7 @@ impl PublisherStream {
             was_opened: false,
             is_moving: false,
             is_refused: false,
+            broken_rule: None,
             is_distant: false,
             max_window: if is_fixed { 0 } else { node.max_window() },
             requests: Vec::new(),

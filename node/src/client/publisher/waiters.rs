@@ -20,11 +20,13 @@ pub(super) struct Waiters {
 impl Waiters {
     /// Waits until `number` is passed. `ticket` is the task's entry, created by its first call.
     pub(super) fn wait(&mut self, number: u64, ticket: &mut Option<Ticket>, waker: &Waker) {
-        let ticket = *ticket.get_or_insert_with(|| {
+        let ticket = ticket.get_or_insert_with(|| {
             self.last_id += 1;
             Ticket { number, id: self.last_id }
         });
-        self.wakers.entry(ticket).or_insert_with(|| waker.clone()).clone_from(waker);
+        // It changes only after all entries were taken, when refused records have left the queue.
+        ticket.number = number;
+        self.wakers.entry(*ticket).or_insert_with(|| waker.clone()).clone_from(waker);
     }
 
     pub(super) fn leave(&mut self, ticket: Ticket) {

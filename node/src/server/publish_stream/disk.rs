@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 use std::ops::Range;
 
+use netchan_proto::copy::is_checkpoint;
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, ChannelUse, Claim, Log, LogError, StateLog};
@@ -74,6 +75,7 @@ pub(in crate::server) fn claim(
     }
     store.state().recall_producer(&log, &mut claim.claim).map_err(error_frame)?;
     let note = store.state().claim_note(&log, &claim).map_err(error_frame)?;
+    claim.claim.is_copy = note.as_ref().is_some_and(is_checkpoint);
     // Without records before `known_from`, the producer has none.
     let is_forgotten = note.is_some() && !claim.is_known && claim.known_from > Offset::ZERO;
     if is_forgotten && store.state().has_pending_note(&log, &claim) {
@@ -90,6 +92,7 @@ pub(in crate::server) fn claim(
         note: note.unwrap_or_default(),
         partitions: log.partitions(),
         known: Some(KnownProducers { from: claim.known_from, end: claim.end }),
+        rules: log.rules(),
     };
     // A reserved producer knows its place from its note, and not from its sequences.
     Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, in_use, opened })

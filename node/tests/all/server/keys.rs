@@ -4,6 +4,7 @@ mod conditions;
 mod files;
 mod filters;
 mod lookups;
+mod rules;
 mod settings;
 
 use bytes::Bytes;

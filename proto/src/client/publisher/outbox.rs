@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::batch::{AtomicBatch, BatchBuilder, RECORD_PREFIX};
+use crate::rules::{BrokenRule, Rules};
 use crate::wire::{Append, Note, PublishNote};
 use crate::{Offset, RecordRef, Timestamp};
 
@@ -17,6 +18,15 @@ pub enum Queued {
     Note(PublishNote),
     /// An atomic append, and its records if it has any.
     Append(Append, Option<BatchBuilder>),
+}
+
+/// What [`Outbox::sift`] has taken out.
+#[derive(Debug, Default)]
+pub struct Sifted {
+    /// Records, by the sequences that they had.
+    pub refused: Vec<(u64, BrokenRule)>,
+    /// Set if it has taken out the undecided append, whose sequences are then free again.
+    pub undecided: Option<BrokenRule>,
 }
 
 /// Records and notes that were not sent yet. It is apart from the [`Publication`](super::Publication), so that a lock around it
@@ -80,13 +90,20 @@ impl Outbox {
         let mut append = Append::new(first, u32::try_from(batch.len()).ok()?, if_next, note.cloned());
         append.keys_unchanged = batch.keys_unchanged().to_vec();
         let is_undecided = append.has_condition() || note.is_some();
-        let (sequences, batch) = (append.sequences(), batch.take(Offset(first), Timestamp(0)));
-        self.close_batch();
-        self.bytes += batch.as_ref().map_or(0, BatchBuilder::byte_len);
-        self.closed.push_back(Queued::Append(append, batch));
-        self.next = Some(sequences.end);
-        self.undecided = is_undecided.then(|| sequences.clone());
+        let sequences = append.sequences();
+        self.add_append(append, batch.take(Offset(first), Timestamp(0)), is_undecided);
         Some(sequences)
+    }
+
+    fn add_append(&mut self, append: Append, mut batch: Option<BatchBuilder>, is_undecided: bool) {
+        self.close_batch();
+        if let Some(batch) = &mut batch {
+            batch.move_to(Offset(append.first_sequence), Timestamp(0));
+            self.bytes += batch.byte_len();
+        }
+        self.next = Some(append.sequences().end);
+        self.undecided = is_undecided.then(|| append.sequences());
+        self.closed.push_back(Queued::Append(append, batch));
     }
 
     /// The sequences of the append whose answer all further records wait for.
@@ -125,6 +142,54 @@ impl Outbox {
     /// Takes the oldest batch or note.
     pub fn take(&mut self) -> Option<Queued> {
         self.closed.pop_front().or_else(|| self.open.take().map(Queued::Batch))
+    }
+
+    /// Takes the `earlier` items back, which must be all that are not acknowledged. Then drops the records that break the rules, from the
+    /// sequence `from` on, and numbers the others without holes. An append goes as a whole.
+    pub fn sift(&mut self, earlier: Vec<Queued>, from: u64, rules: &Rules) -> Sifted {
+        self.close_batch();
+        let items: Vec<Queued> = earlier.into_iter().chain(self.closed.drain(..)).collect();
+        let mut sifted = Sifted::default();
+        let undecided = self.undecided.take();
+        self.bytes = 0;
+        let check = |sequence: u64, record: &RecordRef<'_>| {
+            if sequence < from { Ok(()) } else { rules.check(record) }
+        };
+        for item in items {
+            let removed = sifted.refused.len() as u64;
+            match item {
+                Queued::Batch(batch) => {
+                    for (record, sequence) in batch.records().zip(batch.base_offset().0..) {
+                        match check(sequence, &record) {
+                            Ok(()) => self.add(sequence - sifted.refused.len() as u64, &record),
+                            Err(rule) => sifted.refused.push((sequence, rule)),
+                        }
+                    }
+                    self.next = Some(batch.next_offset().0 - sifted.refused.len() as u64);
+                }
+                Queued::Note(mut note) => {
+                    self.close_batch();
+                    note.next_sequence -= removed;
+                    self.closed.push_back(Queued::Note(note));
+                }
+                Queued::Append(mut append, batch) => {
+                    let sequences = append.sequences();
+                    let is_undecided = undecided.as_ref() == Some(&sequences);
+                    let broken = batch
+                        .iter()
+                        .flat_map(BatchBuilder::records)
+                        .find_map(|record| check(sequences.start, &record).err());
+                    append.first_sequence -= removed;
+                    self.next = Some(append.first_sequence);
+                    match broken {
+                        Some(rule) if is_undecided => sifted.undecided = Some(rule),
+                        Some(rule) => sifted.refused.extend(sequences.map(|sequence| (sequence, rule))),
+                        None => self.add_append(append, batch, is_undecided),
+                    }
+                }
+            }
+        }
+        sifted
     }
 
     /// True if there is nothing to take.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use netchan_proto::batch::Batch;
 use netchan_proto::conn::auth::Hash;
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::{
     FRAME_HEADER_LEN, FoundRecord, FrameHeader, Lookup, LookupReply, Message, PREFACE, Range, Reply, Request,
     Select, StreamId,
@@ -175,6 +176,7 @@ fn plain(debug: &str) -> String {
         .replace(", required: {}", "")
         .replace(", defaults: None", "")
         .replace(", known: None", "")
+        .replace(&format!(", rules: {:?}", Rules::default()), "")
         .replace(", appends: false", "")
         .replace(", codecs: []", "")
         .replace(", key_conditions: false", "")

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netchan_proto::conn::auth::Side;
 use netchan_proto::limits::{MAX_ERROR_TEXT, MAX_NOTE, MAX_PARTITIONS, MAX_ROOM};
+use netchan_proto::rules::{PayloadRule, Rules};
 use netchan_proto::settings::Setting;
 use netchan_proto::wire::*;
 use netchan_proto::{
@@ -258,6 +259,18 @@ fn reading() -> BoxedStrategy<Message> {
     .boxed()
 }
 
+fn rules() -> impl Strategy<Value = Rules> {
+    let payload = prop_oneof![Just(PayloadRule::Any), Just(PayloadRule::Json), Just(PayloadRule::Encoded)];
+    (any::<bool>(), any::<bool>(), any::<u16>(), partitions(), payload).prop_map(
+        |(needs_key, limits_key, number, count, payload)| Rules {
+            needs_key,
+            limits_key,
+            partition: count.map(|count| (number, count)),
+            payload,
+        },
+    )
+}
+
 fn known() -> impl Strategy<Value = Option<KnownProducers>> {
     let known = (0..u64::MAX, 0..u64::MAX);
     prop::option::of(known.prop_map(|(from, end)| KnownProducers { from: Offset(from), end: Offset(end) }))
@@ -302,10 +315,20 @@ fn publishing() -> BoxedStrategy<Message> {
                     })
                 }
             ),
-        (log(), epoch(), durability(), number(), number(), note(), partitions(), known()).prop_map(
-            |(log, epoch, durability, next_sequence, credit, note, partitions, known)| Message::PublishOpened(
-                PublishOpened { partitions, known, log, epoch, durability, next_sequence, credit, note }
-            )
+        (log(), epoch(), durability(), number(), number(), note(), partitions(), known(), rules()).prop_map(
+            |(log, epoch, durability, next_sequence, credit, note, partitions, known, rules)| {
+                Message::PublishOpened(PublishOpened {
+                    partitions,
+                    known,
+                    log,
+                    epoch,
+                    durability,
+                    next_sequence,
+                    credit,
+                    note,
+                    rules,
+                })
+            }
         ),
         range().prop_map(Message::Publish),
         (level, epoch(), 0..1u64 << 60, 1..1u64 << 60, maybe_offset()).prop_map(

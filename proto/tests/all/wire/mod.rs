@@ -15,6 +15,7 @@ mod types;
 use any::{frame, has_params, message, one_of_each, read};
 use bytes::Bytes;
 use netchan_proto::limits::MAX_PARTITIONS;
+use netchan_proto::rules::Rules;
 use netchan_proto::wire::*;
 use netchan_proto::{ChannelName, ErrorCode, Offset, Partitions, Settings};
 use proptest::prelude::*;
@@ -40,7 +41,11 @@ fn bare(mut message: Message) -> Message {
             (open.content, open.partitions, open.settings) = (None, None, Settings::default());
             open.required = Settings::default();
         }
-        Message::PublishOpened(opened) => (opened.partitions, opened.known) = (None, None),
+        Message::PublishOpened(opened) => {
+            opened.partitions = None;
+            opened.known = None;
+            opened.rules = Rules::default();
+        }
         Message::Serves(serves) => (serves.appends, serves.key_conditions) = (false, false),
         Message::Append(append) => append.keys_unchanged.clear(),
         Message::Relayed(relayed) => {

@@ -68,13 +68,12 @@ impl State {
             && self.epochs.before(position.offset) == position.epoch
     }
 
-    /// Checks the keys of an append, and its condition if it has one.
+    /// Checks the condition on the keys of an append, if it has one.
     pub(in crate::log) fn check_keys(&self, batch: &AtomicBatch) -> Result<(), AppendError> {
         let positions = batch.keys_unchanged();
         let Some(recent) = &self.recent else {
             return if positions.is_empty() { Ok(()) } else { Err(AppendError::NoIndex) };
         };
-        batch.records().try_for_each(|record| recent.check(&record))?;
         let Some(&since) = positions.iter().min_by_key(|position| position.offset) else { return Ok(()) };
         let keys = batch
             .condition_keys()

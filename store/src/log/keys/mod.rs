@@ -73,7 +73,8 @@ impl LogCore {
     pub(crate) fn begin_index(&self) {
         let mut state = locked(&self.state);
         if state.recent.is_none() {
-            state.recent = Some(Box::new(Recent::new(self.id, state.queued, state.retention.is_latest())));
+            state.recent = Some(Box::new(Recent::new(self.id, state.queued)));
+            state.update_key_rules();
             self.keys.cleaned_at.store(state.visible().0, Ordering::Relaxed);
             self.keys.is_on.store(true, Ordering::Relaxed);
         }
@@ -83,7 +84,10 @@ impl LogCore {
     pub(crate) fn end_index(&self) {
         let _building = locked(&self.keys.building);
         let _saving = locked(&self.keys.saving);
-        locked(&self.state).recent = None;
+        let mut state = locked(&self.state);
+        state.recent = None;
+        state.update_key_rules();
+        drop(state);
         self.keys.is_on.store(false, Ordering::Relaxed);
         *locked(&self.keys.runs) = Arc::default();
         self.keys.end.store(0, Ordering::Release);

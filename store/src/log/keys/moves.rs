@@ -15,11 +15,11 @@ use netchan_proto::batch::known_headers::MOVED;
 use netchan_proto::batch::{Batch, BatchError, BatchSpan};
 use netchan_proto::keys::index_hash;
 use netchan_proto::limits::MAX_HEADERS;
+use netchan_proto::rules::MOVED_LEN;
 use netchan_proto::{AsRecord, LogId, NewRecord, Offset, Record, RecordRef};
 
 use super::build::check_codec;
 use super::live::weight;
-use super::recent::MOVED_LEN;
 use super::search::{Search, Stop};
 use crate::LogError;
 use crate::log::handle::{Log, LogCore};

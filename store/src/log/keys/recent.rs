@@ -3,16 +3,11 @@
 
 use std::collections::VecDeque;
 
-use netchan_proto::batch::known_headers::MOVED;
 use netchan_proto::keys::index_hash;
-use netchan_proto::limits::MAX_HEADERS;
-use netchan_proto::{LogId, Offset, RecordRef};
+use netchan_proto::{LogId, Offset};
 
-use crate::AppendError;
 use crate::table_sizes::table_sizes;
 
-/// The bytes that a move adds to a record's headers: two lengths, the name and a time.
-pub(super) const MOVED_LEN: usize = 6 + MOVED.len() + 30;
 /// Stands for a record without a key. A key with this hash can only have needless conflicts.
 const NO_KEY: u64 = 0;
 
@@ -23,28 +18,13 @@ pub(in crate::log) struct Recent {
     first: Offset,
     #[debug("{} hashes", hashes.len())]
     hashes: VecDeque<u64>,
-    is_latest: bool,
     /// The cleaner needs the hashes from here on.
     pub(super) held_from: Option<Offset>,
 }
 
 impl Recent {
-    pub(super) fn new(log: LogId, first: Offset, is_latest: bool) -> Recent {
-        Recent { log, first, hashes: VecDeque::new(), is_latest, held_from: None }
-    }
-
-    /// Refuses a record that the cleaning could never remove, or never move.
-    #[inline]
-    pub(in crate::log) fn check(&self, record: &RecordRef<'_>) -> Result<(), AppendError> {
-        let why = match record.key {
-            _ if !self.is_latest => return Ok(()),
-            None => "the channel keeps the latest record of each key, so each record needs a key",
-            Some(_) if record.headers.len() > MAX_HEADERS - MOVED_LEN => {
-                "the channel keeps the latest record of each key, and needs 49 bytes of a record's headers for that"
-            }
-            Some(_) => return Ok(()),
-        };
-        Err(AppendError::Keys { why })
+    pub(super) fn new(log: LogId, first: Offset) -> Recent {
+        Recent { log, first, hashes: VecDeque::new(), held_from: None }
     }
 
     /// Notes the key of the next record. Inlined, the hash would also slow down the appends of logs without an index.

@@ -272,8 +272,8 @@ fn what_could_lose_a_value_or_bring_one_back_is_refused() {
     let plain = scene.store.create_or_open(&name("b"), &small(Durability::Sync)).unwrap();
     assert!(refused(plain.set_retention(kept)) && refused(scene.store.change_keys(&name("b"), Keys::Latest)));
     for record in [NewRecord::new("no key"), put("k", 1).header("h", vec![0; MAX_HEADERS - 40])] {
-        assert!(matches!(scene.log.append(&record.as_record()), Err(AppendError::Keys { .. })));
-        assert!(matches!(scene.append_if(&[put("k", 1), record], &[]), Err(AppendError::Keys { .. })));
+        assert!(matches!(scene.log.append(&record.as_record()), Err(AppendError::Rule(_))));
+        assert!(matches!(scene.append_if(&[put("k", 1), record], &[]), Err(AppendError::Rule(_))));
     }
     let scene = scene.restarted(|_| ());
     assert_eq!((scene.log.keys(), scene.log.visible()), (Keys::Latest, Offset(0)));

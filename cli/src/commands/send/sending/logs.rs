@@ -18,9 +18,9 @@ impl Sending {
         sink.refusal.map_or(Ok(()), Err)
     }
 
-    /// Stores the place before an invalid line that ends the command.
-    pub(super) async fn store_note(&self, at: usize, note: Option<String>) -> Result<()> {
-        let source = &self.sources[at];
+    /// Stores the place of the next record.
+    pub(super) async fn store_note(&mut self, at: usize, note: Option<String>) -> Result<()> {
+        let source = &mut self.sources[at];
         source.lines.store_note(&source.sender.first_log()?, note).await.map_err(LogSink::error)
     }
 

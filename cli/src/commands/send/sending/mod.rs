@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{AsRecord, Error, ErrorKind, Sent};
+use netchan::{Error, ErrorCause, ErrorKind, Sent};
 use netchan_formats::csv::{Doubt, Table};
 use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
 use netchan_pipeline::follow::Lines;
@@ -28,6 +28,7 @@ use super::marked::Marked;
 use super::rate::RateLimit;
 use super::sender::{Channel, ChannelSender};
 use super::sources::{OpenLogs, Sources};
+use crate::advice::errors::with_hint;
 use crate::advice::named_fields::NamedFields;
 use crate::args;
 use crate::input::Step;
@@ -77,15 +78,6 @@ pub(super) struct Sending {
     has_lost: bool,
 }
 
-/// Which of a source's records have had a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Keys {
-    NoneYet,
-    All,
-    /// One without a key has followed one with a key.
-    Some,
-}
-
 /// A sender, and where its input is.
 struct Source {
     sender: ChannelSender,
@@ -97,7 +89,6 @@ struct Source {
     /// A line of its current file was skipped.
     has_invalid: bool,
     above: AboveHeader,
-    keys: Keys,
     /// How long a record may wait for space.
     wait: Option<Duration>,
 }
@@ -159,7 +150,6 @@ impl Sending {
             path: None,
             has_invalid: false,
             above: AboveHeader::default(),
-            keys: Keys::NoneYet,
             wait: self.wait,
         };
         self.sources.add(at, source.sender.logs(), source);
@@ -309,6 +299,14 @@ impl Sending {
         let mut shown = 0;
         for (piece, index) in chunk.pieces().zip(0..) {
             let source = &mut self.sources[at];
+            if let Some(records) = records
+                && source.lines.needs_note()
+            {
+                let note = records.note_before(piece, index, source.lines.sequence());
+                self.sync_invalid()?;
+                self.store_note(at, note).await?;
+            }
+            let source = &mut self.sources[at];
             source.lines.read += 1;
             // Plain payloads, the most frequent input, are sent without building a record.
             let sent = if is_plain && !piece.unterminated {
@@ -350,13 +348,8 @@ impl Sending {
                         continue;
                     }
                     Err(why) => {
-                        let Err(error) = self.refuse_line(at, &why, piece.payload).await else { continue };
-                        let note = records.and_then(|records| {
-                            records.note_before(piece, index, self.sources[at].lines.sequence())
-                        });
-                        self.sync_invalid()?;
-                        self.store_note(at, note).await?;
-                        return Err(error);
+                        self.refuse_piece(at, &why, piece, index, records).await?;
+                        continue;
                     }
                 }
             };
@@ -364,6 +357,12 @@ impl Sending {
                 Ok(sent) => sent,
                 Err(error) if error.kind() == ErrorKind::TooLarge => {
                     self.refuse_line(at, &error.to_string(), piece.payload).await?;
+                    continue;
+                }
+                Err(error) if error.why() == Some(ErrorCause::RefusedRecord) => {
+                    source.lines.count_refused();
+                    let why = with_hint(&error.into(), None, None);
+                    self.refuse_piece(at, &why, piece, index, records).await?;
                     continue;
                 }
                 Err(error) if self.logs.is_some() => return Err(with_advice(error)),
@@ -392,6 +391,23 @@ impl Sending {
         }
         self.progress.add(chunk.bytes().len() as u64 - shown);
         Ok(())
+    }
+
+    /// Handles an invalid line. If it ends the command, the next run begins with it.
+    async fn refuse_piece(
+        &mut self,
+        at: usize,
+        why: &str,
+        piece: Piece<'_>,
+        index: u64,
+        records: Option<&Records>,
+    ) -> Result<()> {
+        let Err(error) = self.refuse_line(at, why, piece.payload).await else { return Ok(()) };
+        let note =
+            records.and_then(|records| records.note_before(piece, index, self.sources[at].lines.sequence()));
+        self.sync_invalid()?;
+        self.store_note(at, note).await?;
+        Err(error)
     }
 
     /// Waits until all sent records are durable and acknowledged.
@@ -501,25 +517,6 @@ impl Source {
             return Ok(Some(Err(error)));
         }
         status.show(fields.count(&record, &self.name, line));
-        match (self.keys, record.as_record().key) {
-            (Keys::NoneYet, Some(_)) => self.keys = Keys::All,
-            (Keys::All, None) => {
-                self.keys = Keys::Some;
-                return Ok(Some(Box::pin(send_alone(&self.sender, record, self.wait)).await));
-            }
-            _ => {}
-        }
         Ok(Some(full::send(&self.sender, record, self.wait).await))
     }
-}
-
-/// Sends a record in a batch of its own. A map refuses one without a key, and its node would refuse the whole batch with it.
-async fn send_alone(
-    sender: &ChannelSender,
-    record: impl AsRecord,
-    wait: Option<Duration>,
-) -> Result<Sent, Error> {
-    sender.flush().await?;
-    let sent = full::send(sender, record, wait).await?;
-    sender.flush().await.map(|()| sent)
 }

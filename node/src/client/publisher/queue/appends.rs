@@ -11,7 +11,7 @@ use netchan_proto::batch::AtomicBatch;
 use netchan_proto::client::ClientError;
 use netchan_proto::wire::{AckLevel, Note, Serves};
 
-use super::{SendQueue, State, wake, wake_one};
+use super::{Reports, SendQueue, State, wake, wake_one};
 use crate::client::failure::client_error;
 use crate::client::publisher::{Reached, Ticket};
 use crate::error::{Error, ErrorKind};
@@ -51,7 +51,7 @@ struct Entering<'a> {
 
 /// An append in the queue.
 struct Entered {
-    sequences: Range<u64>,
+    numbers: Range<u64>,
     decision: Option<Decision>,
 }
 
@@ -74,19 +74,23 @@ impl Entering<'_> {
             return Poll::Ready(Err(client_error(&ClientError::NoKeyConditions, &self.queue.name)));
         }
         if self.batch.is_empty() && self.note.is_none() {
-            return Poll::Ready(Ok(Entered { sequences: 0..0, decision: None }));
+            return Poll::Ready(Ok(Entered { numbers: 0..0, decision: None }));
+        }
+        if state.rules.is_some() {
+            self.batch.records().try_for_each(|record| state.check_rules(&record, &self.queue.name))?;
         }
         let Some(sequences) = state.outbox.append(&mut self.batch, self.if_next, self.note.as_ref()) else {
             state.waiting_room.wait(0, &mut self.room, waker);
             return Poll::Pending;
         };
+        let numbers = state.refusals.number(sequences.start)..state.refusals.number(sequences.end);
         let decision = state.outbox.undecided().map(|_| Decision::default());
         state.decisions += u64::from(decision.is_some());
         state.undecided = decision.clone().map(|decision| Undecided { decision, note: self.note.take() });
         let driver = state.driver_to_wake();
         drop(state);
         wake_one(driver);
-        Poll::Ready(Ok(Entered { sequences, decision }))
+        Poll::Ready(Ok(Entered { numbers, decision }))
     }
 }
 
@@ -111,21 +115,21 @@ impl SendQueue {
         note: Option<Note>,
     ) -> Result<Option<Offset>, Error> {
         let mut entering = Entering { queue: self, batch, if_next, note, opening: None, room: None };
-        let Entered { sequences, decision } = poll_fn(|cx| entering.poll(cx.waker())).await?;
+        let Entered { numbers, decision } = poll_fn(|cx| entering.poll(cx.waker())).await?;
         drop(entering);
-        let last = sequences.clone().next_back();
+        let last = numbers.clone().next_back();
         match decision {
             Some(decision) => {
                 let next = poll_fn(|cx| decision.poll(cx.waker())).await;
                 let_others_run().await;
                 // A loss that came to light while it waited is one of earlier records.
                 lock(&self.state).check_loss(&self.name)?;
-                Ok(next?.or_else(|| self.offset_of(sequences.start)))
+                Ok(next?.or_else(|| self.offset_of(numbers.start)))
             }
             None if last.is_none() => Ok(None),
             None => {
-                Reached::new(Arc::clone(self), last, AckLevel::Durable).await?;
-                Ok(self.offset_of(sequences.start))
+                Reached::new(Arc::clone(self), last, AckLevel::Durable).reporting(Reports::Own).await?;
+                Ok(self.offset_of(numbers.start))
             }
         }
     }

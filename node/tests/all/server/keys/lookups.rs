@@ -47,17 +47,11 @@ fn each_kind_selects_its_records_and_has_the_visible_end() {
     log.set_content(&"json".parse().unwrap()).unwrap();
     scene.put(
         "a",
-        [
-            record("ann", "1"),
-            record("bob", "2"),
-            NewRecord::new("no key"),
-            record("", "3"),
-            record(&long, "4"),
-        ],
+        [record("ann", "1"), record("bob", "2"), NewRecord::new("0"), record("", "3"), record(&long, "4")],
     );
     scene.put("a", [record("ann", "5").header("by", "card")]);
     scene.link.commits = None;
-    append(&log, record("ann", "only queued"));
+    append(&log, record("ann", "6"));
 
     let page = scene.lookup(newest("a", "ann")).unwrap();
     assert_eq!(page.position, Position { log: log.id(), epoch: log.info().epoch, offset: Offset(6) });

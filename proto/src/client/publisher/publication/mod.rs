@@ -13,11 +13,11 @@ pub use self::sending::{Share, Turn};
 use self::written::Written;
 use super::outbox::Queued;
 use super::stored_notes::StoredNotes;
-use crate::batch::BatchBuilder;
+use crate::batch::{Batch, BatchBuilder};
 use crate::client::Reconnect;
 use crate::conn::Connection;
 use crate::wire::{Append, Note, PublishNote, PublishOpen, StreamId};
-use crate::{Compression, Durability, LogId, Offset, ProducerId};
+use crate::{AsRecord, Compression, Durability, LogId, Offset, ProducerId};
 
 /// A batch that is not acknowledged.
 #[derive(derive_more::Debug)]
@@ -216,6 +216,28 @@ impl Publication {
         self.flight.on_lost();
     }
 
+    /// Gives up all that is not acknowledged, for [`Outbox::sift`](super::outbox::Outbox::sift). Call it right after PUBLISH_OPENED, which has
+    /// told that the log has none of it.
+    pub fn take_back(&mut self) -> Vec<Queued> {
+        let mut items = Vec::new();
+        for item in std::mem::take(&mut self.outgoing) {
+            match item {
+                Outgoing::Note(note) => items.push(Queued::Note(note)),
+                Outgoing::Append(append) => items.push(Queued::Append(append, None)),
+                Outgoing::Batch(batch) => {
+                    let records = batch.records_from(self.written, &self.open.producer);
+                    match items.last_mut() {
+                        Some(Queued::Append(append, own @ None)) if append.count > 0 => *own = Some(records),
+                        _ => items.push(Queued::Batch(records)),
+                    }
+                }
+            }
+        }
+        self.unsent = self.written;
+        self.freed = 0;
+        items
+    }
+
     /// Drops all that is not acknowledged.
     pub fn clear(&mut self) {
         self.forget_stream();
@@ -227,5 +249,16 @@ impl UnackedBatch {
     fn new(batch: BatchBuilder, producer: &ProducerId) -> UnackedBatch {
         let (first, end, cost) = (batch.base_offset().0, batch.next_offset().0, batch.byte_len());
         UnackedBatch { first, end, cost, bytes: batch.finish_published(producer, Compression::None) }
+    }
+
+    /// Its records from this sequence on.
+    fn records_from(&self, sequence: u64, producer: &ProducerId) -> BatchBuilder {
+        let mut rest = BatchBuilder::reusing(Vec::new(), Offset(self.first.max(sequence)), None);
+        let batch =
+            Batch::verify(self.bytes.clone(), &producer.0).expect("this publisher has built the batch");
+        for record in batch.records().flatten().filter(|record| record.offset.0 >= sequence) {
+            rest.push(record.timestamp, &record.as_record());
+        }
+        rest
     }
 }
