@@ -23,11 +23,11 @@ def test_values_arrive_in_a_channel_that_declares_json(api, node, target):
         for value in VALUES:
             sender.send(value)
         sender.append(VALUES)
-    node.command("send", target, input=b'{"from": "rust"}\nbroken\n')
-    *records, broken = read(target)
-    assert [record.json() for record in records] == [*VALUES, *VALUES, {"from": "rust"}]
-    with pytest.raises(ValueError, match=r"record 11 .* is not JSON"):
-        broken.json()
+    node.command("send", target, input=b'{"from": "rust"}\n')
+    assert [record.json() for record in read(target)] == [*VALUES, *VALUES, {"from": "rust"}]
+    fill(plain := node.target(), ["broken"])
+    with pytest.raises(ValueError, match=r"record 0 .* is not JSON"):
+        read(plain)[0].json()
     assert json.loads(node.command("info", target, "--json"))["content"] == "json"
 
 

@@ -87,7 +87,7 @@ def expected_frame(vector):
             return tuple(fields[name] for name in frames.Opened._fields)
         case Type.PUBLISH_OPENED:
             fields["known"] = fields.get("known") and tuple(fields["known"].values())
-            return tuple(fields[name] for name in frames.PublishOpened._fields)
+            return tuple(({"rules": (0, 0, 0)} | fields)[name] for name in frames.PublishOpened._fields)
         case Type.DATA:
             return fields["at"], raw(vector)[-int(fields["range"].split()[0]) :]
         case Type.CURSOR_REPLY:

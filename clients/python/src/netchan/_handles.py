@@ -46,13 +46,15 @@ class SenderBase(Handle[PublisherSession]):
         durability: Durability | None = None,
         settings: Settings | None = None,
         json: bool = False,
+        encoded: bool = False,
         **options: Unpack[Options],
     ) -> None:
         """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created.
 
         A new channel gets `durability` and `settings`; an existing one keeps its own, and refuses the
         sender with `Code.UNPROTECTED` if those protect less. With `json`, each payload is a value that is
-        sent as JSON, and the channel declares that format.
+        sent as JSON, and the channel declares that format. `encoded` states that the payloads are in the
+        channel's binary codec; without it, such a channel refuses them.
         """
         self._json = json
         endpoint = Endpoint(target, options)
@@ -65,6 +67,7 @@ class SenderBase(Handle[PublisherSession]):
                 durability=durability,
                 settings=settings,
                 json=json,
+                encoded=encoded,
             )
 
         self._attach(endpoint, session(), renew=session)

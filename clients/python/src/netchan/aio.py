@@ -90,7 +90,7 @@ class Sender(SenderBase, OnLoop[PublisherSession]):
     async def flush(self, timeout: float | None = None) -> None:
         """Wait until the node has acknowledged all records so far. An early end leaves them queued."""
         submitted = self._session.submitted
-        await self._wait(lambda: self._session.settled >= submitted, timeout, "acknowledgements")
+        await self._wait(partial(self._session.poll_flushed, submitted), timeout, "acknowledgements")
 
     async def seal(self, timeout: float | None = None) -> None:
         """Flush, and then end the channel for good. `timeout` applies to each step.

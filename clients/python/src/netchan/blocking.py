@@ -84,7 +84,7 @@ class Sender(SenderBase, Threaded[PublisherSession]):
         """Wait until the node has acknowledged all records so far. After `Timeout` they are still queued."""
         with self._lock:
             submitted = self._session.submitted
-        self._wait(lambda: self._session.settled >= submitted, timeout, "acknowledgements")
+        self._wait(partial(self._session.poll_flushed, submitted), timeout, "acknowledgements")
 
     def seal(self, timeout: float | None = None) -> None:
         """Flush, and then end the channel for good. `timeout` applies to each step."""

@@ -174,9 +174,26 @@ def encode_record(index: int, payload: Bytes, key: Bytes | None, headers: Header
     return _PAIR.pack(len(tagged) | _TAGGED, index) + tagged
 
 
-def as_first(record: bytes) -> bytes:
-    """Return an encoded record with the index 0."""
-    return record[:4] + bytes(4) + record[8:]
+def decode_record(record: bytes) -> Record:
+    """Undo `encode_record`."""
+    if _PAIR.unpack_from(record)[0] & _TAGGED:
+        return decode_tagged(0, 0, record[8:])
+    return Record(0, 0, record[8:], None, ())
+
+
+def split(data: bytes) -> list[bytes]:
+    """Undo `encode`."""
+    records, at = [], HEADER_SIZE
+    for _ in range(_HEADER.unpack_from(data, 8)[6]):
+        end = at + 8 + (_PAIR.unpack_from(data, at)[0] & ~_TAGGED)
+        records.append(data[at:end])
+        at = end
+    return records
+
+
+def with_index(record: bytes, index: int) -> bytes:
+    """Return an encoded record with another index."""
+    return record[:4] + index.to_bytes(4, "little") + record[8:]
 
 
 def encode(producer: bytes, sequence: int, records: list[bytes]) -> bytes:

@@ -10,7 +10,7 @@ from ..errors import Code, ProtocolError
 
 NO_OFFSET = 2**64 - 1
 CONTENT, PARTITIONS, KNOWN_PRODUCERS, SETTINGS, APPENDS = 0x10, 0x11, 0x12, 0x13, 0x17  # parameters
-KEY_CONDITIONS, KEYS_UNCHANGED, REQUIRED = 0x19, 0x801A, 0x1B
+KEY_CONDITIONS, KEYS_UNCHANGED, REQUIRED, RULES = 0x19, 0x801A, 0x1B, 0x1D
 _CHANNEL = re.compile(r"([^\s\x00-\x1f\x7f-\x9f@:*#]+)(?:@(0|[1-9][0-9]{0,3}))?")
 _MAX_CONTENT = 96
 _CONTENT = re.compile(rb"[a-z0-9._-]+(\+[a-z0-9._-]+)*")

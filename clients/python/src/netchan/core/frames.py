@@ -8,7 +8,17 @@ from typing import NamedTuple, TypeAlias
 from ..errors import Code, ProtocolError, Refused
 from .batch import Record, from_parts
 from .crc import crc32c
-from .fields import APPENDS, CONTENT, KEY_CONDITIONS, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
+from .fields import (
+    APPENDS,
+    CONTENT,
+    KEY_CONDITIONS,
+    KNOWN_PRODUCERS,
+    NO_OFFSET,
+    PARTITIONS,
+    RULES,
+    Position,
+    Reader,
+)
 
 PREFACE = b"\x89NCH\r\n\x1a\n"
 HEADER_SIZE = 16
@@ -124,6 +134,7 @@ class PublishOpened(NamedTuple):
     next_sequence: int
     credit: int
     known: tuple[int, ...] | None
+    rules: tuple[int, ...] = ()
 
 
 class CursorReply(NamedTuple):
@@ -323,11 +334,16 @@ def _read(kind: int, reader: Reader) -> Frame:
             reader.require(durability <= 2)
             reader.counted("<H", 256)
             known = None
-            if (value := reader.parameters(PARTITIONS, KNOWN_PRODUCERS).get(KNOWN_PRODUCERS)) is not None:
+            found = reader.parameters(PARTITIONS, KNOWN_PRODUCERS, RULES)
+            if (value := found.get(KNOWN_PRODUCERS)) is not None:
                 reader.require(len(value) == 16)
                 known = struct.unpack("<QQ", value)
                 reader.require(NO_OFFSET not in known)
-            return PublishOpened(log, epoch, durability, sequence, credit, known)
+            rules = found.get(RULES, bytes(5))
+            reader.require(len(rules) >= 5 and int.from_bytes(rules[3:5], "little") <= 1024)
+            return PublishOpened(
+                log, epoch, durability, sequence, credit, known, struct.unpack("<BHH", rules[:5])
+            )
         case Type.DESCRIPTION:  # only its arrival matters
             reader.take(reader.left)
             return Numbers(kind, ())

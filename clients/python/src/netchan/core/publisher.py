@@ -1,6 +1,7 @@
 """Sending to a channel that may have partitions (spec/20-partitions.md)."""
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -20,6 +21,7 @@ from .settings import Durability, Settings, checked
 MAX_PARTITIONS = 255  # a connection has 256 streams, and requests need one
 MAX_UNSETTLED = 262_144
 _TOO_MANY = f"a sender can use at most {MAX_PARTITIONS} partitions"
+_Send = Callable[[SenderSession, Bytes, Bytes | None, Headers], bool]
 
 
 class PublisherSession(Multiplexer[SenderSession]):
@@ -34,12 +36,13 @@ class PublisherSession(Multiplexer[SenderSession]):
         durability: Durability | None = None,
         settings: Settings | None = None,
         json: bool = False,
+        encoded: bool = False,
     ) -> None:
         super().__init__()
         encode_channel(channel)
         self._channel, self._settings = channel, checked(settings, create)
         self._new_part = partial(
-            SenderSession, producer=producer, create=create, durability=durability, json=json
+            SenderSession, producer=producer, create=create, durability=durability, json=json, encoded=encoded
         )
         self._partitions: list[SenderSession] = []
         self._only: SenderSession | None = None  # set once the channel is known to have one log
@@ -72,7 +75,9 @@ class PublisherSession(Multiplexer[SenderSession]):
 
     @property
     def acknowledged(self) -> int:
-        return self._only.acknowledged if self._only else self._acknowledged
+        if self._only:
+            return self._only.acknowledged
+        return max(0, self._acknowledged - sum(part.refused for part in self._partitions))
 
     @property
     def unacknowledged(self) -> int:
@@ -85,7 +90,7 @@ class PublisherSession(Multiplexer[SenderSession]):
         if self._only:
             return self._only.send(payload, key, headers)
         if self._partitions:
-            return not self._early and self._route(payload, key, headers)
+            return not self._early and self._route(SenderSession.send, payload, key, headers)
         # Each record grows by 8 bytes at most, so all of them will fit the queue of a single log.
         if self._early_bytes >= MAX_QUEUE // 2 - BATCH_TARGET:
             return False
@@ -124,6 +129,19 @@ class PublisherSession(Multiplexer[SenderSession]):
         self.wake()
         return Requests(requests)
 
+    def poll_flushed(self, submitted: int) -> bool:
+        """Return true once so many records are settled. Raise, once, if queued records were refused."""
+        if self.settled < submitted:
+            return False
+        if refusal := self._take_refusal():
+            raise refusal
+        return True
+
+    def finish(self, error: Exception | None = None) -> None:
+        if not (error or self.finished or self.unacknowledged):
+            error = self._take_refusal()
+        super().finish(error)
+
     def close(self) -> None:
         self._closing = True
         self._drain()
@@ -139,19 +157,29 @@ class PublisherSession(Multiplexer[SenderSession]):
             self.finish()
         return super().transmit(now)
 
+    def _take_refusal(self) -> Refused | None:
+        untold = [refusal for part in self._parts.values() for refusal in part.untold]
+        if not untold:
+            return None
+        for part in self._parts.values():
+            part.untold.clear()
+        return Refused(
+            untold[0].code, f"{len(untold)} of the queued records are not stored: {untold[0].text}"
+        )
+
     def _split(self, count: int) -> None:
         settings, limit = replace(self._settings, partitions=count), max(MAX_QUEUE // count, 4 * BATCH_TARGET)
         for name in (f"{self._channel}@{number}" for number in range(count)):
             self._partitions.append(self._add(name, self._new_part(name, settings=settings, max_queue=limit)))
             self._connect(self._partitions[-1])
 
-    def _route(self, payload: Bytes, key: Bytes | None, headers: Headers) -> bool:
+    def _route(self, send: _Send, payload: Bytes, key: Bytes | None, headers: Headers) -> bool:
         count = len(self._partitions)
         if key is None:
             part = self._partitions[self._turn % count]
         else:
             part = self._partitions[partition_of(batch.to_bytes(key, "the key", batch.MAX_KEY), count)]
-        if len(self._unsettled) >= MAX_UNSETTLED or not part.send(payload, key, headers):
+        if len(self._unsettled) >= MAX_UNSETTLED or not send(part, payload, key, headers):
             return False
         entry = part, part.submitted, None
         self._turn += key is None
@@ -161,7 +189,7 @@ class PublisherSession(Multiplexer[SenderSession]):
 
     def _drain(self) -> None:
         """Pass the early records on to their logs, and after them the wish to close."""
-        send = self._only.send if self._only else self._route
+        send = self._only.send_early if self._only else partial(self._route, SenderSession.send_early)
         while self._early and (self._only or self._partitions):
             record = batch.decode_tagged(0, 0, self._early[0])
             if not send(record.payload, record.key, record.headers):

@@ -1,5 +1,6 @@
 """Publishing, with resending (spec/10-publish.md)."""
 
+from bisect import bisect_right
 from collections import deque
 from itertools import takewhile
 from typing import NamedTuple
@@ -10,6 +11,7 @@ from .append import Append
 from .connection import Connection
 from .fields import NO_OFFSET, encode_channel
 from .frames import Frame, Numbers, PublishOpened, Type, Why, unexpected
+from .rules import ENCODED, Rules
 from .session import Request, Session
 from .settings import DURABILITIES, Settings, encode_opening, encode_required
 from .settings import Durability as Durability
@@ -39,6 +41,7 @@ class SenderSession(Session):
         durability: Durability | None = None,
         settings: Settings | None = None,
         json: bool = False,
+        encoded: bool = False,
         max_queue: int = MAX_QUEUE,
     ) -> None:
         super().__init__()
@@ -62,16 +65,23 @@ class SenderSession(Session):
         self._appends: deque[_Batch] = deque()  # sent on any stream, and without an answer
         self._conditional: Append | None = None  # nothing may follow it until it is answered (NC-APP-030)
         self._withdrawn = 0  # records of appends with a conflict
+        self._json, self._encoded = json, encoded
+        self._rules: Rules | None = None
+        self._broken_rule: Refused | None = None  # the next stream tells whether that rule is new
+        # For each record that was refused after it was queued: the number of kept records before it.
+        self._holes: list[int] = []
+        self.refused = 0  # those of them that were in no append
+        self.untold: list[Refused] = []  # the reasons for those, until the program gets them
 
     @property
     def submitted(self) -> int:
-        """Like `queued`, but a conflict does not lower it."""
-        return self.queued + self._withdrawn
+        """Like `queued`, but neither a conflict nor a refusal lowers it."""
+        return self.queued + self._withdrawn + len(self._holes)
 
     @property
     def settled(self) -> int:
         """The part of `submitted` that has its answer."""
-        return self.acknowledged + self._withdrawn
+        return self.acknowledged + self._withdrawn + bisect_right(self._holes, self.acknowledged)
 
     @property
     def unacknowledged(self) -> int:
@@ -84,15 +94,29 @@ class SenderSession(Session):
         if self._batch_bytes >= self._max_queue or self._conditional:
             return False
         record = batch.encode_record(len(self._records), payload, key, headers)
+        if self._rules and (refusal := self._rules.refusal(record, self._json)):
+            raise refusal
         if not self._records:
             self.wake()
         elif self._record_bytes + len(record) > BATCH_TARGET:
             self._close_batch()
-            record = batch.as_first(record)
+            record = batch.with_index(record, 0)
         self._record_bytes += len(record)
         self.queued += 1
         self._records.append(record)
         return True
+
+    def send_early(self, payload: batch.Bytes, key: batch.Bytes | None, headers: batch.Headers) -> bool:
+        """Like `send`, for a record that the program has sent before. A refusal goes to `untold`."""
+        try:
+            return self.send(payload, key, headers)
+        except Refused as refusal:
+            if self.finished:
+                raise
+            self._holes.append(self.queued)
+            self.refused += 1
+            self.untold.append(refusal)
+            return True
 
     def append(self, append: Append) -> bool:
         """Queue an append. Return false, and do nothing, if the queue is full."""
@@ -101,6 +125,8 @@ class SenderSession(Session):
         self._check_support(append)
         if self._batch_bytes >= self._max_queue or self._conditional:
             return False
+        if refusal := self._first_refusal(append.records):
+            raise refusal
         if self._records:
             self._close_batch()
         data = batch.encode(self._producer, self.queued, append.records)
@@ -131,6 +157,55 @@ class SenderSession(Session):
             raise Refused(Code.UNSUPPORTED, "the node does not support appends; upgrade it")
         if append.keys_unchanged and not self._connection.key_conditions:
             raise Refused(Code.UNSUPPORTED, "the node does not support conditions on keys; upgrade it")
+
+    def _first_refusal(self, records: list[bytes]) -> Refused | None:
+        if not (rules := self._rules):
+            return None
+        return next(filter(None, (rules.refusal(record, self._json) for record in records)), None)
+
+    def _learn_rules(self, told: Rules) -> None:
+        own = told._replace(flags=told.flags & ~ENCODED) if self._encoded else told
+        rules = own if any(own) else None
+        broken, self._broken_rule = self._broken_rule, None
+        if rules != self._rules:
+            self._rules = rules
+            if rules:
+                self._sift()
+        elif broken:
+            raise broken
+
+    def _sift(self) -> None:
+        """Take refused records out of the queue, and number the others without holes."""
+        if self._records:
+            self._close_batch()
+        unsent, self._unsent = self._unsent, deque()
+        self._appends.clear()
+        self._batch_bytes = 0
+        self.queued = self._published = self.acknowledged
+        self._next_ack = {_WRITTEN: self.queued, _DURABLE: self.queued}
+        removed: list[int] = []  # by their former sequence numbers
+        for first, end, data, append in unsent:
+            records = batch.split(data)
+            kept: list[bytes] = []
+            if append and (refusal := self._first_refusal(records)):
+                removed += range(first, end)
+                append.conflict = refusal
+                self._conditional = None if append is self._conditional else self._conditional
+                continue
+            for sequence in range(max(first, self.acknowledged), end):
+                record = records[sequence - first]
+                if refusal := self._first_refusal([record]):
+                    removed.append(sequence)
+                    self.refused += 1
+                    self.untold.append(refusal)
+                else:
+                    kept.append(batch.with_index(record, len(kept)))
+            if kept:
+                encoded = batch.encode(self._producer, self.queued, kept)
+                self._unsent.append(_Batch(self.queued, self.queued + len(kept), encoded, append))
+                self._batch_bytes += len(encoded)
+                self.queued += len(kept)
+        self._holes = sorted(hole - bisect_right(removed, hole - 1) for hole in self._holes + removed)
 
     def _close_batch(self) -> None:
         first = self.queued - len(self._records)
@@ -166,6 +241,13 @@ class SenderSession(Session):
         if self._closing and not (stream.output or self._unsent or self._records):
             stream.close(Type.PUBLISH_CLOSE)
 
+    def _dispatch(self, connection: Connection, number: int, frame: Frame, now: float) -> None:
+        is_own = self._stream and self._stream.opened and number == self._stream.number
+        if is_own and isinstance(frame, Refused) and frame.code in (Code.DENIED, Code.CONTENT) and self._sent:
+            self._broken_rule = frame
+            raise Refused(frame.code, frame.text, retryable=True)
+        super()._dispatch(connection, number, frame, now)
+
     def _on_frame(self, stream: Stream, frame: Frame, now: float) -> None:
         match frame:
             case PublishOpened() if not stream.opened:
@@ -173,6 +255,7 @@ class SenderSession(Session):
                 self._required = b""  # a later change of the channel is meant for running senders too
                 stream.on_credit(frame.credit)
                 self._resume(frame)
+                self._learn_rules(Rules(*frame.rules))
             case Numbers(Type.CREDIT, (total,)) if stream.opened:
                 stream.on_credit(total)
             case Numbers(Type.PUBLISH_ACK, (level, _, first, count, offset)) if stream.opened:
