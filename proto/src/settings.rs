@@ -23,8 +23,7 @@ use crate::types::{Durability, Timestamp};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// Delete records that are older than this. They are deleted with their segment, which takes records for
-    /// up to half this time, so the oldest may be kept for one and a half times as long. The last segment
-    /// of a sealed channel stays.
+    /// up to half this time, so the oldest may be kept for one and a half times as long.
     pub max_age: Option<Duration>,
     /// Delete the oldest segments while the log's other files have at least this many bytes. Segments are made
     /// small enough for this, so the log has at most twice as many, and a few MiB.

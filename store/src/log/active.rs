@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use netchan_proto::{Durability, Timestamp};
 
+use super::epochs::Epochs;
 use super::handle::LogCore;
 use super::segment::{self, NewHead};
 use super::space::{MIN_STEP, goes_on};
@@ -300,18 +301,7 @@ impl Writer {
             self.allocated = self.pos;
         }
         let epochs = locked(&log.state).epochs.clone();
-        let head = NewHead {
-            log: log.id,
-            name: &log.name,
-            base: self.written,
-            previous_crc: self.previous_crc,
-            previous_time: self.last_time,
-            created: now,
-            epochs: &epochs,
-            producers: &self.producers,
-            digest: self.digest,
-            lost_to: None,
-        };
+        let head = self.next_head(log, &epochs, now);
         let created = segment::create(&*log.env.disk, &log.dir, &head, self.must_roll);
         let (segment, file, data_start) = created.map_err(|failure| {
             // If the file is there after a power cut, it hides all that is added to this segment.
@@ -349,6 +339,27 @@ impl Writer {
         log.consider_cleaning();
         log.trim(&self.options, now);
         Ok(())
+    }
+
+    /// The head of the segment that follows all that is written.
+    pub(super) fn next_head<'a>(
+        &'a self,
+        log: &'a LogCore,
+        epochs: &'a Epochs,
+        now: Timestamp,
+    ) -> NewHead<'a> {
+        NewHead {
+            log: log.id,
+            name: &log.name,
+            base: self.written,
+            previous_crc: self.previous_crc,
+            previous_time: self.last_time,
+            created: now,
+            epochs,
+            producers: &self.producers,
+            digest: self.digest,
+            lost_to: None,
+        }
     }
 
     /// Begins a new segment if the newest one has any batch.

@@ -90,8 +90,10 @@ impl LogCore {
         }
         let can_roll = !is_sealed && writer.pos > writer.data_start;
         let roll = can_roll.then(|| writer.created.plus_nanos(nanos(age / 2)).since(now));
+        let before_seal = writer.has_records_before_seal(self).then_some(writer.last_time);
         let sent = self
             .newest_before(segments.get(1..)?)
+            .or(before_seal)
             .map(|newest| locked(&self.state).queue.times.sent_at(newest));
         // Only new records can free those that are kept as a minimum.
         let has_minimum = retention.keep_records.is_some() || retention.keep_bytes.is_some();

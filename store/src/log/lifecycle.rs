@@ -251,7 +251,7 @@ impl Writer {
     /// Writes the seal after everything that was queued.
     fn seal(&mut self, log: &LogCore, now: Timestamp) {
         self.commit_queue(log, now);
-        // The segment with the seal stays for good, so records that are to expire must not share it.
+        // Records that are to expire then go like those of any closed segment.
         if self.options.retention.max_age.is_some() && self.stalled.is_none() {
             self.roll_unless_empty(log, now);
         }

@@ -17,7 +17,7 @@
 //! | `gate`, `retention` | whether records are still needed; which segments to delete, and their removal |
 //! | `keys` | the index of keys, and the cleaning of old records; the rows above it only hold its state and tell it of changes |
 //! | `commit`, `round`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
-//! | `settings`, `truncate`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
+//! | `settings`, `truncate`, `sealed`, `lifecycle`, `idle`, `recover` | changes, closes and opens a log |
 //!
 //! Locks are taken in the order writer, state. No waker is called while the state's lock is held.
 
@@ -54,6 +54,7 @@ mod retention;
 mod round;
 mod rounds;
 pub(crate) mod scan;
+mod sealed;
 mod seek;
 pub(crate) mod segment;
 mod segment_size;

@@ -74,6 +74,7 @@ impl Log {
         }
         tracing::info!(channel = %log.name, ?settings, "changed the channel's settings");
         log.trim(&options, now);
+        writer.trim_sealed(log, now);
         // Appends that were refused until now may have to wait instead, and then none of them looks for space again.
         if !log.has_space_again() {
             writer.retry_if_blocked(log, now);

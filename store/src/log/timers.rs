@@ -76,6 +76,7 @@ impl Writer {
             self.roll_unless_empty(log, now);
         }
         log.trim(&self.options, now);
+        self.trim_sealed(log, now);
     }
 
     /// Whether the newest segment should be closed for its age: only closed ones are trimmed, and a slow log would never fill it.

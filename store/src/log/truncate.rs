@@ -46,11 +46,12 @@ impl Log {
         }
         log.begin_at(&writer.options, before)?;
         let is_sealed = locked(&log.state).sealed_at.is_some();
-        // If all of the newest segment was truncated, begin another so that it can be removed. One with a seal stays.
+        // If all of the newest segment was truncated, begin another so that it can be removed.
         if before == writer.written && !is_sealed {
             writer.roll_unless_empty(log, now);
         }
         log.trim_before(before);
+        writer.trim_sealed(log, now);
         Ok(before)
     }
 

@@ -172,6 +172,13 @@ impl SegmentCheck<'_> {
                 reported = at.pos;
             }
             if self.end == Some(at.offset) {
+                // A sealed log was about to remove this segment, and the next one has the seal again.
+                if let FoundBatch::Intact(header, crc, _) = batch_at(&mut window, id, at)?
+                    && header.kind == BatchKind::Seal
+                {
+                    self.chain.crc = Some(crc);
+                    at = at.after(&header);
+                }
                 // Zeros are reserved space that a power cut has brought back.
                 if len_without_zeros(self.file, at.pos)? > 0 {
                     self.problem(at.pos, "the segment goes on after the offset at which the next one begins");

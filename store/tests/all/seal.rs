@@ -114,3 +114,38 @@ fn a_closed_channel_stays_sealed_whatever_becomes_of_its_seal() {
 fn seal_of(segment: &[u8]) -> usize {
     segment.windows(4).rposition(|bytes| bytes == b"NCB1").unwrap()
 }
+
+// NC-DSK-170
+#[test]
+fn a_log_stays_sealed_and_intact_wherever_the_removal_of_its_last_records_is_cut() {
+    for step in 1.. {
+        let mut is_complete = false;
+        for seed in 0..8 {
+            let disk = SimDisk::new(seed);
+            let store = open(&disk);
+            let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
+            append(&log, "personal");
+            log.seal().unwrap();
+            let (path, digest) = (segment(&log, 0), log.digest());
+            let cut = disk.operations() + step;
+            disk.cut_power_at(step);
+            let _ = log.truncate_before(Offset(1));
+            is_complete = disk.operations() < cut;
+            disk.crash();
+            drop((log, store));
+
+            let check =
+                |report: netchan_store::VerifyReport| assert!(report.is_intact(), "{step}: {report:?}");
+            verify(&disk as &dyn Disk, &[name("a")], check, |_| ()).unwrap();
+            let store = open(&disk);
+            let log = store.open_existing(&name("a")).unwrap().unwrap();
+            assert_eq!((log.sealed_at(), log.digest()), (Some(Offset(1)), digest), "{step}");
+            store.close();
+            assert_eq!(disk.contents(&path).is_none(), log.first() == Offset(1), "{step}");
+            assert!(!is_complete || log.first() == Offset(1));
+        }
+        if is_complete {
+            return;
+        }
+    }
+}

@@ -248,6 +248,40 @@ fn the_last_records_of_a_sealed_log_go_at_their_age() {
     }
 }
 
+// NC-DSK-170
+#[test]
+fn an_age_that_is_set_after_the_seal_removes_the_last_records() {
+    for restarts in [false, true] {
+        let mut scene = Scene::new();
+        let log = scene.send("a", "personal");
+        let path = segment(&log, 0);
+        log.seal().unwrap();
+        let digest = log.digest();
+        log.set_retention(for_an_hour()).unwrap();
+        drop(log);
+        if restarts {
+            scene = scene.killed();
+        }
+        scene.pass(HOUR - 10);
+        assert!(scene.disk.contents(&path).is_some(), "too early: {restarts}");
+        scene.pass(HOUR / 2);
+        assert!(scene.disk.contents(&path).is_none(), "too late: {restarts}");
+        let log = scene.killed().store.open_existing(&name("a")).unwrap().unwrap();
+        assert_eq!((log.first(), log.sealed_at(), log.digest()), (Offset(1), Some(Offset(1)), digest));
+    }
+}
+
+// NC-DSK-170
+#[test]
+fn a_minimum_keeps_the_last_records_of_a_sealed_log() {
+    let scene = Scene::new();
+    let log = scene.send("a", "x");
+    log.seal().unwrap();
+    log.set_retention(Retention { keep_records: Some(1), ..for_an_hour() }).unwrap();
+    scene.pass(2 * HOUR);
+    assert_eq!(texts(&log), ["x"]);
+}
+
 #[test]
 fn the_first_caller_sets_the_options_also_after_retention_has_opened_the_log() {
     for min_free in [None, Some(1)] {
