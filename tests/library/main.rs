@@ -10,6 +10,7 @@ mod embedding;
 mod error_facts;
 mod failures;
 mod fleets;
+mod looking;
 mod many_channels;
 mod recipes;
 mod restarts;

@@ -309,6 +309,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     false => node.existing_log(&name),
                 }?;
                 check_protection(&log, &settings.required()).map_err(|error| error.of(&name))?;
+                log.begin_changes();
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {
                     Some((Err(error), trust)) if !trust || log.content().is_some() => Err(error),
                     _ => Ok(log),

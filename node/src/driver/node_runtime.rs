@@ -109,6 +109,8 @@ impl Settings {
         // Any other node is a visitor like `netchan recv`, and its directory may be a backup.
         if !self.shared || self.standby || self.listen.is_some() || self.bucket.is_some() {
             store.apply_time_limits();
+        } else {
+            store.spare_unchanged_logs();
         }
         // A borrower has to be able to return the directory quickly.
         if self.role() == Role::Borrower {

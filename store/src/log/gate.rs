@@ -11,8 +11,11 @@
 //! | room for new records | only in a queue |
 //! | the idle time of the channel | until the channel and those cursors have been silent for [`SILENCE`] |
 //!
+//! A program that only reads a log removes nothing of it, needed or not.
+//!
 //! A date of expiry, a truncation and a deletion are requests, and do not come here.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use netchan_proto::limits::HOLD_SILENCE as SILENCE;
@@ -22,6 +25,7 @@ use super::handle::LogCore;
 use super::log_clock::Reading;
 use crate::Retention;
 use crate::clock::{Clock, nanos};
+use crate::sync::locked;
 use crate::table_sizes::table_sizes;
 
 /// Why records are to go.
@@ -76,9 +80,22 @@ impl Grace {
 }
 
 impl LogCore {
+    /// Returns true if this program has only read the log, and so leaves its limits to those that write.
+    pub(super) fn is_spared(&self) -> bool {
+        if !self.env.spares_unchanged.load(Ordering::Relaxed) {
+            return false;
+        }
+        let state = locked(&self.state);
+        !state.expects_changes && !state.has_own_epoch()
+    }
+
     /// Decides whether the records before `before` may go. If a limit or a lack of room has to wait, the log is trimmed again once the
     /// cursors have moved.
     pub(crate) fn ask_gate(&self, retention: &Retention, before: Offset, cause: Cause<'_>) -> Verdict {
+        // Such a program applies only an idle time that it has set itself.
+        if self.is_spared() && !matches!(cause, Cause::Idle { .. }) {
+            return Verdict::Keep;
+        }
         if matches!(cause, Cause::Cleaning { may_wait: true, .. }) && self.is_held_by_pass(before) {
             return Verdict::Keep;
         }

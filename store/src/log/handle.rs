@@ -43,6 +43,8 @@ pub(crate) struct Env {
     pub(crate) lock: Mutex<Option<Box<dyn DiskLock>>>,
     /// The data directory can only be read: logs neither change nor refuse to open.
     pub(crate) is_read_only: bool,
+    /// Limits remove nothing from a log until somebody changes it.
+    pub(crate) spares_unchanged: AtomicBool,
     /// Another program may take the directory at any time. A page that is still unwritten then would later overwrite its records.
     pub(crate) is_shared: bool,
     /// Set if the data directory is uploaded to a bucket.

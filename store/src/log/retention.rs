@@ -18,9 +18,10 @@ use std::time::Duration;
 use netchan_proto::{Offset, Timestamp};
 
 use super::gate::Cause;
-use super::handle::LogCore;
+use super::handle::{Log, LogCore};
+use super::pins::PinnedLog;
 use super::segment::Segment;
-use super::state::SpaceLimit;
+use super::state::{Refusal, SpaceLimit};
 use super::waiters::wake_all;
 use crate::clock::nanos;
 use crate::sync::locked;
@@ -41,6 +42,30 @@ struct Candidate<'a> {
     removed: u64,
     /// Only the bucket has it, so its removal frees nothing on the volume.
     is_evicted: bool,
+}
+
+impl Log {
+    /// Says that a sender or a worker has come, so that the limits apply also in a store that
+    /// [spares unchanged logs](crate::Store::spare_unchanged_logs). Blocks on the disk if the log is full.
+    pub fn begin_changes(&self) {
+        let log = &*self.0;
+        let was_spared = log.is_spared();
+        let mut state = locked(&log.state);
+        state.expects_changes = true;
+        let is_full = matches!(state.refusal, Some(Refusal::NoSpace(_)));
+        let has_hold = state.retention.hold_cursors.is_some();
+        drop(state);
+        if is_full {
+            // A reader may have left records that can go. The first new one must not be refused for them.
+            let mut writer = locked(&log.writer);
+            if !writer.is_stopped {
+                writer.trim_old(log, log.now());
+                log.has_space_again();
+            }
+        } else if was_spared && has_hold {
+            log.trim_soon();
+        }
+    }
 }
 
 impl LogCore {

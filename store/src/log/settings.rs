@@ -69,7 +69,9 @@ impl Log {
         writer.segment_size = log.segment_size(&options);
         {
             let mut state = locked(&log.state);
-            (state.retention, state.compression) = (retention, compression);
+            state.retention = retention;
+            state.compression = compression;
+            state.expects_changes = true;
             state.update_key_rules();
         }
         tracing::info!(channel = %log.name, ?settings, "changed the channel's settings");

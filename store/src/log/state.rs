@@ -102,6 +102,8 @@ pub(super) struct State {
     pub(super) epochs: Epochs,
     /// Whether an epoch began since the log was opened.
     has_own_epoch: bool,
+    /// Whether a sender, a worker or an operator has come since the log was opened.
+    pub(super) expects_changes: bool,
     /// When the log was created. `None` if that was when it was opened: no copy of it has an epoch yet.
     created_before: Option<Timestamp>,
     pub(super) claims: Claims,
@@ -170,6 +172,7 @@ impl State {
             key_rules: None,
             epochs: opened.epochs,
             has_own_epoch: opened.has_own_epoch,
+            expects_changes: false,
             created_before: opened.created_before,
             claims: Claims::new(opened.producers),
             durability: opened.durability,

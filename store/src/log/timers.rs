@@ -72,6 +72,9 @@ impl Writer {
 
     /// Removes what the retention settings do not keep at `now`. Also when the log is closed: short programs see no timer.
     pub(super) fn trim_old(&mut self, log: &LogCore, now: Timestamp) {
+        if log.is_spared() {
+            return;
+        }
         if self.is_segment_old(log, now) {
             self.roll_unless_empty(log, now);
         }

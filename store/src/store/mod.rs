@@ -233,6 +233,7 @@ impl Store {
             nearly_full: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
             is_read_only,
+            spares_unchanged: AtomicBool::new(false),
             is_shared,
             activity,
             tracker,

@@ -51,6 +51,13 @@ impl Store {
         })
     }
 
+    /// From now on, retention and cleaning remove nothing from a log until it gets a record or new settings, or
+    /// [`Log::begin_changes`] is called. It is for a program that may only look into the directory, which may be a backup.
+    /// [`apply_time_limits`](Self::apply_time_limits) ends this.
+    pub fn spare_unchanged_logs(&self) {
+        self.0.env.spares_unchanged.store(true, Ordering::Relaxed);
+    }
+
     /// From now on, lets channels expire, and applies the maximum age also to those that nobody has opened. A program that only looks into
     /// a directory, which may be a backup, should not call it. That work begins after [`idle_after`](crate::StoreOptions::idle_after).
     pub fn apply_time_limits(&self) {
@@ -58,6 +65,7 @@ impl Store {
             return;
         }
         let env = &self.0.env;
+        env.spares_unchanged.store(false, Ordering::Relaxed);
         let now = env.options.clock.now();
         for channel in self.all_channels() {
             let slot = locked(&channel.slot);

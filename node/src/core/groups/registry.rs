@@ -67,6 +67,7 @@ impl Groups {
             truncation: None,
             ended: None,
         };
+        log.begin_changes();
         let (key, generation) = (key.clone(), stored.generation);
         let (log, records, results) = (log.clone(), JobRecords::default(), Mutex::default());
         let state = Mutex::new(state);

@@ -67,6 +67,7 @@ pub(in crate::server) fn claim(
     if let Some(content) = &open.content {
         agree(&log, content).map_err(error_frame)?;
     }
+    log.begin_changes();
     // The publisher drops its records before this sequence, so they must be durable before it is told.
     let mut claim = OwnedClaim::new(&log, open.producer);
     match log.sync() {
