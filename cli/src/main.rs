@@ -126,7 +126,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime =
         runtime.worker_threads(2).max_blocking_threads(MAX_BLOCKING_THREADS).enable_all().build()?;
-    let dir = command.lasting_home().and_then(|home| home.data_dir().ok());
+    let is_lasting = command.is_lasting();
     let command = async {
         address::check(&command, &settled.config).await?;
         limits::survive_large_files();
@@ -171,12 +171,12 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         let error = tokio::select! {
             biased;
             exit = &mut command => return exit,
-            error = connect::replaced::watch(dir, status) => error,
+            error = open_nodes::lost_directory(), if is_lasting => error,
         };
         // It ends as it does for a user, and so do the programs that it runs.
         rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)?;
         let _ = command.await;
-        Err(error)
+        Err(error.into())
     });
     let closed = runtime.block_on(open_nodes::close());
     // A thread may still block in a read of stdin.

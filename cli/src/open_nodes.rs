@@ -5,7 +5,10 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use netchan::{Error, Node, NodeBuilder};
+use netchan::{Error, ErrorKind, Node, NodeBuilder};
+
+/// How often to look whether the nodes still have their data directory. They refuse records meanwhile.
+const DIRECTORY_INTERVAL: Duration = Duration::from_secs(1);
 
 static NODES: Mutex<Vec<Node>> = Mutex::new(Vec::new());
 
@@ -22,12 +25,27 @@ pub(crate) async fn start(builder: NodeBuilder) -> Result<Node, Error> {
     Ok(node)
 }
 
+fn holders() -> Vec<Node> {
+    nodes().iter().filter(|node| node.is_holder() && !node.is_shutting_down()).cloned().collect()
+}
+
+/// Ready when a node has lost its data directory. A supervisor then starts the command again. Cancel safe.
+pub(crate) async fn lost_directory() -> Error {
+    loop {
+        tokio::time::sleep(DIRECTORY_INTERVAL).await;
+        for node in holders() {
+            match node.check_directory().await {
+                Err(error) if error.kind() == ErrorKind::Locked => return error,
+                _ => {}
+            }
+        }
+    }
+}
+
 /// Shuts the nodes down that still have a data directory. Returns the first error.
 pub(crate) async fn close() -> Result<(), Error> {
-    let open: Vec<Node> =
-        nodes().iter().filter(|node| node.is_holder() && !node.is_shutting_down()).cloned().collect();
     let mut closed = Ok(());
-    for node in open {
+    for node in holders() {
         // The command has waited for all that it wants to wait for.
         closed = closed.and(node.shutdown(Duration::ZERO).await.map(drop));
     }

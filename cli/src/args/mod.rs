@@ -185,18 +185,10 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// The data directory of a command that may have it open for long.
-    pub(crate) fn lasting_home(&self) -> Option<&Home> {
-        match self {
-            Command::Send(args) => Some(&args.home),
-            Command::Recv(args) => Some(&args.home),
-            Command::Copy(args) => Some(&args.home),
-            Command::Bridge(args) => Some(&args.home),
-            Command::Load(args) => Some(&args.home),
-            Command::Work(args) => Some(&args.home),
-            Command::Serve(args) => Some(&args.home),
-            _ => None,
-        }
+    /// Returns true if the command may have its data directory open for long.
+    pub(crate) fn is_lasting(&self) -> bool {
+        use Command::*;
+        matches!(self, Send(_) | Recv(_) | Copy(_) | Bridge(_) | Load(_) | Work(_) | Serve(_))
     }
 
     /// The limits that the command gives to channels.

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, Retention, Side};
+use netchan::{BucketOptions, ErrorKind, LogOptions, Node, Retention, Side};
 use rustix::event::Timespec;
 use serde_json::json;
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
@@ -35,8 +35,6 @@ use crate::terminal::stdout::print;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the program that has the data directory open is asked, and how long its answer may take.
 const HOLDER_TIME: Duration = Duration::from_secs(3);
-/// How often to look whether another program has taken the data directory.
-const OWNER_INTERVAL: Duration = Duration::from_secs(1);
 /// With `--supervised`, how long another program may take to return the data directory or the port.
 const SUPERVISED_TIME: Duration = Duration::from_secs(10);
 /// With `--stdio`, how often to try a directory whose owner is just starting or stopping.
@@ -112,12 +110,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         }
     }
     let mut roles = pin!(roles::report(&node, &dir, status));
-    let mut replaced = pin!(wait_until_replaced(&node));
     let served = loop {
         tokio::select! {
             biased;
             error = &mut roles => break Err(error),
-            error = &mut replaced => break Err(error),
             cause = reloads.wait() => reload_files(cause, &args, &node, &http, status),
             _ = stop.wait() => break Ok(()),
         }
@@ -133,17 +129,6 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             bail!("the bucket may lack the newest records of {}: {error}", dir.display())
         }
         stopped => Ok(stopped.map(|_| Exit::Done)?),
-    }
-}
-
-/// Ready when another program has taken the data directory. A supervisor then starts this one again.
-async fn wait_until_replaced(node: &Node) -> Error {
-    loop {
-        sleep(OWNER_INTERVAL).await;
-        match node.check_directory().await {
-            Err(error) if error.kind() == ErrorKind::Locked => return error,
-            _ => {}
-        }
     }
 }
 

@@ -4,7 +4,6 @@ pub(crate) mod existing;
 pub(crate) mod holder;
 pub(crate) mod members;
 pub(crate) mod partitions;
-pub(crate) mod replaced;
 pub(crate) mod selection;
 pub(crate) mod timeout;
 pub(crate) mod via;

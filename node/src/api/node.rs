@@ -91,8 +91,8 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.node().may_be_replaced()
     }
 
-    /// Checks that no other program has taken the data directory from this one. That can happen on a shared folder, where locks may
-    /// exclude nobody. A service calls this for its health check.
+    /// Checks that this program still has its data directory. That may have been deleted, moved or replaced. On a shared folder, where locks may
+    /// exclude nobody, another program may have taken it. A service calls this for its health check.
     ///
     /// # Errors
     /// [`ErrorKind::Locked`](crate::ErrorKind::Locked): the node stores nothing any more, and has to be started again.

@@ -5,21 +5,29 @@
 //!
 //! The host of a shared folder sees an ordinary disk, where that would only slow each write down. So a writer that finds no such file
 //! looks for it from time to time, and the one that creates it waits for longer than that.
+//!
+//! It also stops a writer whose directory [is gone](super::presence).
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use super::presence::Presence;
 use crate::error::is_short_of_space;
 use crate::files::inherit_owner;
 use crate::os;
 
 /// The time for which a writer relies on having found no file.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+const TAKEN: &str = "another program has opened the data directory, because locks do not work on its file system; restart this one, \
+                     and use a local disk or a named volume";
+const GONE: &str =
+    "the data directory was deleted, moved or replaced while this program had it open; restart this one";
 
 /// Shared by a disk, its files and its lock. It allows everything until it is raised or watches.
 #[derive(Clone, Debug, Default)]
@@ -29,8 +37,9 @@ pub(super) struct Fence(Arc<RwLock<Option<Owner>>>);
 struct Owner {
     path: PathBuf,
     claim: Claim,
-    /// It stays replaced even if the file is removed, since the other writer has changed the logs.
-    is_replaced: AtomicBool,
+    presence: Presence,
+    /// Why the writer has to stop. That stays so even if the cause is undone, since another writer may have changed the logs.
+    stopped: OnceLock<&'static str>,
 }
 
 #[derive(Debug)]
@@ -42,23 +51,31 @@ enum Claim {
 }
 
 impl Owner {
-    fn finds_other(&self) -> bool {
+    /// Returns why the writer has to stop. Most calls on an ordinary disk only read the clock.
+    fn look(&self) -> Option<&'static str> {
         // Such file systems may show the writes of others only to a new handle.
         let found = || fs::read(&self.path).ok()?.first_chunk::<8>().copied();
         match &self.claim {
-            Claim::Number(number) => found().is_some_and(|found| found != *number),
+            Claim::Number(number) => match found() {
+                Some(found) => (found != *number).then_some(TAKEN),
+                None => self.look_at_directory(),
+            },
             Claim::NoFile { since, due } => {
                 let now = since.elapsed();
                 if (now.as_nanos() as u64) < due.load(Ordering::Relaxed) {
-                    return false;
+                    return None;
                 }
-                let is_there = found().is_some();
-                if !is_there {
+                let why = self.look_at_directory().or_else(|| found().map(|_| TAKEN));
+                if why.is_none() {
                     due.store((now + LOOK_INTERVAL).as_nanos() as u64, Ordering::Relaxed);
                 }
-                is_there
+                why
             }
         }
+    }
+
+    fn look_at_directory(&self) -> Option<&'static str> {
+        self.presence.is_gone().then_some(GONE)
     }
 }
 
@@ -109,23 +126,37 @@ impl Fence {
     }
 
     fn set(&self, lock_file: &Path, claim: Claim) {
-        let owner = Owner { path: path_beside(lock_file), claim, is_replaced: AtomicBool::new(false) };
+        let owner = Owner {
+            path: path_beside(lock_file),
+            claim,
+            presence: Presence::beside(lock_file),
+            stopped: OnceLock::new(),
+        };
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(owner);
     }
 
-    /// Fails if another writer has come since.
+    /// Fails if another writer has come since, or the directory is gone. It may take [`LOOK_INTERVAL`] to notice either.
     pub(super) fn check(&self) -> io::Result<()> {
+        self.check_by(Owner::look)
+    }
+
+    /// As [`check`](Self::check), but notices at once that the directory is gone.
+    pub(super) fn check_now(&self) -> io::Result<()> {
+        self.check_by(|owner| owner.look_at_directory().or_else(|| owner.look()))
+    }
+
+    /// Fails if the directory is gone.
+    pub(super) fn check_directory(&self) -> io::Result<()> {
+        self.check_by(Owner::look_at_directory)
+    }
+
+    fn check_by(&self, look: impl FnOnce(&Owner) -> Option<&'static str>) -> io::Result<()> {
         let owner = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(owner) =
-            owner.as_ref().filter(|it| it.is_replaced.load(Ordering::Relaxed) || it.finds_other())
-        else {
-            return Ok(());
-        };
-        owner.is_replaced.store(true, Ordering::Relaxed);
-        Err(io::Error::other(
-            "another program has opened the data directory, because locks do not work on its file system; restart this one, \
-             and use a local disk or a named volume",
-        ))
+        let Some(owner) = owner.as_ref() else { return Ok(()) };
+        match owner.stopped.get().copied().or_else(|| look(owner)) {
+            Some(why) => Err(io::Error::other(*owner.stopped.get_or_init(|| why))),
+            None => Ok(()),
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod fence;
 mod handles;
+mod presence;
 pub(crate) mod read;
 mod real;
 pub(crate) mod reload;
@@ -109,7 +110,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn is_read_only(&self) -> bool {
         false
     }
-    /// Fails if another program has taken the directory although this one has its lock.
+    /// Fails if another program has taken the directory although this one has its lock, or the directory is gone.
     #[doc(hidden)]
     fn check_owner(&self) -> io::Result<()> {
         Ok(())

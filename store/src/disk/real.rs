@@ -74,6 +74,7 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn create_dir(&self, path: &str) -> io::Result<()> {
+        self.fence.check_directory()?;
         let path = self.root.join(path);
         match os::dir_builder().create(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -97,7 +98,7 @@ impl Disk for RealDisk {
         let mut options = os::file_options();
         options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew);
         if how != Open::Read {
-            self.fence.check()?;
+            self.fence.check_now()?;
         }
         self.handles.open(path, how, || {
             let path = self.root.join(path);
@@ -114,18 +115,19 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.fence.check()?;
+        self.fence.check_now()?;
         os::retry_while_in_use(|| {
             self.handles.rename(from, to, || fs::rename(self.root.join(from), self.root.join(to)))
         })
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
-        self.fence.check()?;
+        self.fence.check_now()?;
         self.handles.remove(self, path, || os::retry_while_in_use(|| fs::remove_file(self.root.join(path))))
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
+        self.fence.check_directory()?;
         os::retry_while_in_use(|| fs::remove_dir(self.root.join(path)))
     }
 
@@ -155,7 +157,7 @@ impl Disk for RealDisk {
     }
 
     fn check_owner(&self) -> io::Result<()> {
-        self.fence.check()
+        self.fence.check_now()
     }
 
     fn is_shared(&self) -> bool {
@@ -305,7 +307,9 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        os::sync_data(&self.0)
+        os::sync_data(&self.0)?;
+        // A deleted file syncs without an error. Beside a sync, this look costs next to nothing.
+        self.1.check_directory()
     }
 
     fn size(&self) -> io::Result<u64> {

@@ -68,6 +68,14 @@ pub(crate) fn inode(entry: &std::fs::DirEntry) -> u64 {
     std::os::unix::fs::DirEntryExt::ino(entry)
 }
 
+/// Tells a file from all others that exist at the same time.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FileId(u64, u64);
+
+pub(crate) fn file_id(file: &std::fs::Metadata) -> FileId {
+    FileId(file.dev(), file.ino())
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
         // A snapshot of btrfs is read-only by a flag of its own, on a mount that is not.

@@ -183,3 +183,11 @@ pub(crate) fn write_at(file: &File, parts: &[IoSlice<'_>], at: u64) -> io::Resul
 pub(crate) fn allocate(file: &File, _size: u64, len: u64) -> io::Result<()> {
     file.set_len(len)
 }
+
+/// Nobody can remove or rename a data directory while its lock file is open, so nothing has to be told apart.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FileId;
+
+pub(crate) fn file_id(_file: &std::fs::Metadata) -> FileId {
+    FileId
+}

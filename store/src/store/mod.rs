@@ -293,7 +293,7 @@ impl Store {
         self.0.env.is_read_only
     }
 
-    /// Fails if another program has taken the directory, as it can on a shared folder. This store then changes nothing any more. Blocks.
+    /// Fails if another program has taken the directory, as it can on a shared folder, or the directory is gone. This store then changes nothing any more. Blocks.
     #[doc(hidden)]
     pub fn check_owner(&self) -> std::io::Result<()> {
         self.0.env.disk.check_owner()

@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::rig::{durable, name, read_from, small, texts, wait};
+use crate::rig::{HandClock, commit, durable, name, options, read_from, small, texts, wait};
 use netchan_proto::{AsRecord, Durability, Offset};
 use netchan_store::disk::{Disk, Open, RealDisk};
 use netchan_store::{
@@ -365,4 +365,44 @@ fn what_the_store_creates_is_private_and_a_directory_that_exists_keeps_its_permi
     std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o750)).unwrap();
     RealDisk::new(&own).unwrap();
     assert_eq!(mode("own"), 0o750);
+}
+
+// NC-DSK-172
+#[test]
+#[cfg(unix)]
+fn a_store_whose_directory_is_gone_acknowledges_and_changes_nothing() {
+    use std::fs;
+    let ways: [fn(&std::path::Path); 3] = [
+        |data| fs::remove_dir_all(data).unwrap(),
+        |data| fs::remove_dir_all(data.join("channels")).unwrap(),
+        |data| fs::rename(data, data.with_extension("old")).unwrap(),
+    ];
+    for (take_away, is_replaced) in ways.into_iter().flat_map(|way| [(way, false), (way, true)]) {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        let disk = Arc::new(RealDisk::new(&data).unwrap());
+        let store = Store::open(disk, options(&HandClock::default())).unwrap();
+        let [synced, unsynced] = [("synced", Durability::Sync), ("unsynced", Durability::Os)]
+            .map(|(channel, durability)| store.create_or_open(&name(channel), &small(durability)).unwrap());
+        for log in [&synced, &unsynced] {
+            append(log, b"1");
+            log.sync().unwrap();
+        }
+        store.check_owner().unwrap();
+
+        take_away(&data);
+        if is_replaced {
+            fs::create_dir_all(data.join("channels")).unwrap();
+        }
+        append(&synced, b"2");
+        let error = synced.sync().unwrap_err().to_string();
+        assert!(error.contains("deleted, moved or replaced"), "{error}");
+        append(&unsynced, b"2");
+        commit(&store);
+        assert_eq!(unsynced.visible(), Offset(1));
+        store.create_or_open(&name("new"), &small(Durability::Sync)).unwrap_err();
+        store.check_owner().unwrap_err();
+        store.close();
+        assert_eq!(fs::read_dir(data.join("channels")).into_iter().flatten().count(), 0);
+    }
 }

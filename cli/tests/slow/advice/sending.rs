@@ -187,14 +187,22 @@ fn readings_without_newlines_are_named_in_a_pipe_and_in_a_file_that_is_overwritt
 fn a_sender_whose_data_directory_is_replaced_says_so_and_ends() {
     let dir = TestDir::new();
     std::fs::write(dir.path("a.log"), "1\n").unwrap();
-    let mut sender = dir.spawn("send x --follow a.log --acks --listen none");
+    let sender = dir.spawn("send x --follow a.log --acks --listen none");
     sender.wait_for_stdout(2);
-    // It must have looked once.
-    std::thread::sleep(std::time::Duration::from_secs(2));
     std::fs::rename(dir.path("data"), dir.path("old")).unwrap();
-    sender.wait_for_line("was moved or deleted");
     dir.run_with_stdin("send y --listen none", b"1\n").success();
-    assert_says(&sender.wait().code(1).stderr, &["was replaced while this command had it open"]);
+    assert_says(&sender.wait().code(1).stderr, &["was deleted, moved or replaced"]);
+}
+
+#[test]
+fn a_node_whose_data_directory_is_deleted_takes_no_record_and_ends() {
+    let (dir, device) = (TestDir::new(), TestDir::new());
+    let (node, address) = dir.serve("");
+    let send = format!("send {address}/orders --wait 2s");
+    device.run_with_stdin(&send, b"1\n").success();
+    std::fs::remove_dir_all(dir.path("data")).unwrap();
+    device.run_with_stdin(&send, b"2\n").code(1);
+    assert_says(&node.wait().code(1).stderr, &["was deleted, moved or replaced"]);
 }
 
 #[test]
