@@ -74,7 +74,7 @@ fn main() -> ExitCode {
     }
     status::color(cli.color);
     settings::node::install(&cli.command);
-    settings::defaults::install(&cli.command, &settled.config.by_pattern);
+    settings::defaults::install(&cli.command, &settled.config);
     settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
         status::fail(format_args!("{trouble:#}"));

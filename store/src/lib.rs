@@ -51,6 +51,7 @@ mod cluster_file;
 mod counters;
 mod cursor_entry;
 mod cursors;
+mod defaults;
 mod error;
 mod journal;
 mod link;
@@ -70,6 +71,7 @@ mod table_sizes;
 pub use clock::{Clock, SystemClock};
 pub use cluster_file::ClusterFile;
 pub use cursors::{CursorError, Cursors, GroupState, StoredGroup};
+pub use defaults::ChannelDefaults;
 pub use error::{AppendError, KeyCheck, LogError, StoreError};
 #[doc(hidden)]
 pub use journal::is_foreign as has_foreign_journal;

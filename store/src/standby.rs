@@ -8,8 +8,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use netchan_proto::Pattern;
-use netchan_proto::settings::{Setting, Settings};
+use crate::defaults::ChannelDefaults;
 
 /// The name of the file in the data directory.
 const FILE_NAME: &str = "standby";
@@ -40,19 +39,7 @@ impl Standby {
     ///
     /// # Errors
     /// The file cannot be written. [`Unsupported`](io::ErrorKind::Unsupported) on Windows, where nobody could read the locked file.
-    pub fn claim(&self, defaults: &Settings) -> io::Result<Option<StandbyLock>> {
-        self.claim_with(defaults, &[])
-    }
-
-    /// Like [`claim`](Self::claim), with further settings for the channels that match a pattern.
-    ///
-    /// # Errors
-    /// As there.
-    pub fn claim_with(
-        &self,
-        defaults: &Settings,
-        by_pattern: &[(Pattern, Settings)],
-    ) -> io::Result<Option<StandbyLock>> {
+    pub fn claim(&self, defaults: &ChannelDefaults) -> io::Result<Option<StandbyLock>> {
         let Some(path) = self.0.as_ref().filter(|_| !self.is_waiting()) else { return Ok(None) };
         if cfg!(windows) {
             let what = "processes cannot share a data directory on Windows; give each its own";
@@ -62,11 +49,7 @@ impl Standby {
         let new = path.with_extension(format!("new{}", std::process::id()));
         let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&new)?;
         crate::files::inherit_owner(&new);
-        let of_pattern = |(pattern, settings): &(Pattern, Settings)| {
-            format!("for {pattern} {}\n", numbers(settings).join(" "))
-        };
-        let general = numbers(defaults).into_iter().map(|line| line + "\n");
-        let lines: String = general.chain(by_pattern.iter().map(of_pattern)).collect();
+        let lines = defaults.to_text();
         let claimed =
             file.lock().and_then(|()| file.write_all(lines.as_bytes())).and_then(|()| fs::rename(&new, path));
         claimed.inspect_err(|_| drop(fs::remove_file(&new)))?;
@@ -86,50 +69,18 @@ impl Standby {
 
     /// The settings that the standby gives to new channels. Those that this version does not know are left out.
     #[must_use]
-    pub fn defaults(&self) -> Settings {
-        self.all_defaults().0
-    }
-
-    /// Returns the [defaults](Self::defaults), and those for patterns in their order.
-    #[must_use]
-    pub fn all_defaults(&self) -> (Settings, Vec<(Pattern, Settings)>) {
-        let (mut general, mut by_pattern, mut text) = (Settings::default(), Vec::new(), String::new());
+    pub fn defaults(&self) -> ChannelDefaults {
+        let mut text = String::new();
         if let Some(Err(error)) = self.open().map(|file| file.take(MAX_FILE).read_to_string(&mut text)) {
             tracing::warn!(%error, "the settings of the node that waits for the data directory cannot be read");
         }
-        for line in text.lines() {
-            match &line.split(' ').collect::<Vec<_>>()[..] {
-                ["for", pattern, words @ ..] => {
-                    let mut settings = Settings::default();
-                    add(&mut settings, words);
-                    by_pattern.extend(Pattern::new(pattern).ok().map(|pattern| (pattern, settings)));
-                }
-                words @ [_, _] => add(&mut general, words),
-                _ => {}
-            }
-        }
-        (general, by_pattern)
+        ChannelDefaults::from_text(&text)
     }
 
     /// The file, if it is locked.
     fn open(&self) -> Option<File> {
         let file = File::open(self.0.as_ref()?).ok()?;
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)).then_some(file)
-    }
-}
-
-/// The number and the value of each setting.
-fn numbers(settings: &Settings) -> Vec<String> {
-    settings.iter().map(|(setting, value)| format!("{} {value}", setting.number())).collect()
-}
-
-/// Adds the valid ones of the settings that [`numbers`] has written.
-fn add(settings: &mut Settings, words: &[&str]) {
-    let parse = |[number, value]: &[&str; 2]| {
-        Some((Setting::from_number(number.parse().ok()?)?, value.parse().ok()?))
-    };
-    for (setting, value) in words.as_chunks().0.iter().filter_map(parse) {
-        let _ = settings.set(setting, value);
     }
 }
 
@@ -141,7 +92,7 @@ mod tests {
     #[cfg(windows)]
     fn a_standby_is_refused_on_windows() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let claimed = Standby::of(Some(dir.path())).claim(&Settings::default());
+        let claimed = Standby::of(Some(dir.path())).claim(&ChannelDefaults::default());
         assert!(claimed.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported));
         Ok(())
     }
@@ -151,15 +102,17 @@ mod tests {
     #[cfg(unix)]
     fn the_settings_of_one_standby_count_while_it_waits() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (standby, limit) = (Standby::of(Some(dir.path())), Settings::default().max_bytes(Some(1 << 20)));
+        let standby = Standby::of(Some(dir.path()));
+        let general = netchan_proto::Settings::default().max_bytes(Some(1 << 20));
+        let limit = ChannelDefaults { general, by_pattern: Vec::new() };
         let claimed = standby.claim(&limit)?;
         assert_eq!(fs::read_to_string(dir.path().join(FILE_NAME))?, "8 1048576\n");
-        assert!(standby.claim(&Settings::default())?.is_none());
+        assert!(standby.claim(&ChannelDefaults::default())?.is_none());
         fs::write(dir.path().join(FILE_NAME), "200 1\nx\n8 1048576\n")?;
         assert_eq!(standby.defaults(), limit);
         drop(claimed);
         standby.give_way();
-        assert!(standby.defaults().is_empty());
+        assert_eq!(standby.defaults(), ChannelDefaults::default());
         Ok(())
     }
 }

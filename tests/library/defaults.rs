@@ -115,7 +115,10 @@ async fn the_holder_applies_the_defaults_of_a_standby() {
     let standby = with_defaults().data_dir(dir.path()).shared(true).standby(true).start().await.unwrap();
     assert!(!standby.hold().await.unwrap());
     let file = std::fs::read_to_string(dir.path().join("standby")).unwrap();
-    assert_eq!(file.lines().next(), Some("for ** 9 100 17 86400000000000"));
+    assert_eq!(
+        file.lines().take(3).collect::<Vec<_>>(),
+        ["9 100", "17 86400000000000", "for short/* 17 3600000000000"]
+    );
     for (name, time) in [("long", Some(DAY)), ("short/a", Some(HOUR)), ("kept/a", None)] {
         holder.sender(name).open().await.unwrap();
         assert_eq!(limits(&holder, name).await, (time, Some(100)), "{name}");
@@ -138,4 +141,67 @@ async fn unusable_defaults_are_refused_at_the_start() {
     }
     let many = (0..257).fold(Node::builder(), |builder, _| builder.defaults("a", none()));
     assert_eq!(many.start().await.unwrap_err().kind(), ErrorKind::Config);
+}
+
+/// Starts a node, and returns the limits of a new channel in each of the folders `long` and `short`.
+async fn new_limits(builder: NodeBuilder) -> [(Option<Duration>, Option<u64>); 2] {
+    let node = builder.start().await.unwrap();
+    let number = node.channels("").await.unwrap().len();
+    let mut found = [(None, None); 2];
+    for (folder, found) in ["long", "short"].into_iter().zip(&mut found) {
+        let name = format!("{folder}/{number}");
+        node.sender(&name).open().await.unwrap();
+        *found = limits(&node, &name).await;
+    }
+    node.shutdown(HOUR).await.unwrap();
+    found
+}
+
+// NC-ADM-060
+#[tokio::test]
+async fn a_directory_keeps_its_defaults_until_they_are_changed_or_reset() {
+    let dir = tempfile::tempdir().unwrap();
+    let bare = || Node::builder().data_dir(dir.path());
+    let records = |most| Settings::default().max_records(most);
+    let first = [(Some(DAY), Some(100)), (Some(HOUR), Some(100))];
+    assert_eq!(new_limits(with_defaults().data_dir(dir.path())).await, first);
+    assert_eq!(new_limits(bare()).await, first);
+
+    let fewer = records(Some(7)).apply_to(&LogOptions::default());
+    assert_eq!(new_limits(bare().created(fewer)).await, [(Some(DAY), Some(7)), (Some(HOUR), Some(7))]);
+    assert_eq!(
+        new_limits(bare().defaults("**", records(None))).await,
+        [(Some(DAY), None), (Some(HOUR), None)]
+    );
+    new_limits(bare().defaults("long/*", records(Some(3)))).await;
+    assert_eq!(new_limits(bare()).await, [(Some(DAY), Some(3)), (Some(DAY), None)]);
+
+    new_limits(bare().reset_defaults(true)).await;
+    assert_eq!(new_limits(bare()).await, [(None, None); 2]);
+}
+
+// NC-ADM-060, NC-ADM-061
+#[cfg(unix)]
+#[tokio::test]
+async fn a_borrower_stores_no_defaults_and_overrides_none_but_by_a_pattern() {
+    let dir = tempfile::tempdir().unwrap();
+    let borrower = || Node::builder().data_dir(dir.path()).shared(true);
+    let kept = new_limits(with_defaults().data_dir(dir.path())).await;
+    let own =
+        borrower().defaults("**", idle(2 * DAY)).defaults("long/*", Settings::default().max_records(Some(3)));
+    assert_eq!(new_limits(own).await, [(Some(DAY), Some(3)), (Some(HOUR), Some(100))]);
+    assert_eq!(new_limits(borrower()).await, kept);
+    assert_eq!(borrower().reset_defaults(true).start().await.unwrap_err().kind(), ErrorKind::Config);
+}
+
+#[tokio::test]
+async fn defaults_that_do_not_fit_the_kept_ones_are_refused_and_change_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let with = |settings| Node::builder().data_dir(dir.path()).defaults("**", settings);
+    let ceiling = Settings::default().ceiling(Some(1 << 20));
+    new_limits(with(ceiling.clone())).await;
+    let error = with(Settings::default().max_bytes(Some(1 << 30))).start().await.unwrap_err();
+    assert!(error.kind() == ErrorKind::Config && error.to_string().contains("earlier run"), "{error}");
+    let node = with(Settings::default()).start().await.unwrap();
+    assert_eq!(node.kept_defaults(), [("**".to_owned(), ceiling)]);
 }

@@ -7,7 +7,7 @@ use super::{Bucket, Http};
 
 /// Heading of the options for channels that others create.
 const DEFAULTS: &str =
-    "Settings of channels that are created while it runs, unless their creators choose others";
+    "Defaults of new channels, which the data directory keeps for later runs and other commands";
 
 const SERVE_HELP: &str = "\
 Examples:
@@ -29,6 +29,7 @@ Examples:
   netchan serve --data-dir data --listen 0.0.0.0:4747 --token s3cret
   netchan serve --listen [::]:4747 --insecure      # whoever reaches the port can read and write
   netchan serve --keep-size 20G --durability os --when-full block   # for new channels
+  netchan serve --reset-defaults --keep-age 7d   # and no defaults of earlier runs
   netchan serve --bucket file://$PWD/backup --bucket-interval 10s --local-size 20G
   netchan serve --bucket file://$PWD/backup --bucket-history 24h
   netchan serve --bucket file://$PWD/shared --bucket-mode safe --takeover-after 10s
@@ -51,8 +52,8 @@ Examples:
 ///
 /// Limits of size hold for each channel. To protect the disk as a whole, use --keep-free or --when-full trim-oldest.
 ///
-/// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 for this user alone. To have the token, the grants and
-/// the limits hold then too, put them into the configuration file (`netchan config --example`).
+/// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 for this user alone. To have the token and the grants
+/// hold then too, put them into the configuration file (`netchan config --example`).
 ///
 /// To end a grant, remove it from the configuration file, or delete its file. The node notices changed grants, tokens and certificates by itself, and at once
 /// at SIGHUP. Commands that connect with the old token end, unless their file has a new one.
@@ -77,6 +78,11 @@ pub(crate) struct Serve {
     pub(crate) supervised: bool,
     #[command(flatten, next_help_heading = DEFAULTS)]
     pub(crate) keeping: Keeping,
+    /// Forget the defaults of earlier runs
+    ///
+    /// Without this, a default that is not given again stays. See docs/storage.md.
+    #[arg(long, help_heading = DEFAULTS, hide_short_help = true)]
+    pub(crate) reset_defaults: bool,
     #[command(flatten)]
     pub(crate) bucket: Bucket,
     #[command(flatten)]

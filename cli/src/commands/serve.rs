@@ -20,13 +20,13 @@ use tokio::time::{Instant, sleep, timeout};
 use self::reloads::{Reloads, reload_files};
 use crate::args;
 use crate::commands::bucket::linked;
-use crate::commands::retention::retention;
+use crate::commands::retention::{retention, summary};
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
 use crate::http::{HttpPort, MetricsPort};
 use crate::open_nodes;
 use crate::output::closed;
-use crate::settings::node;
+use crate::settings::{defaults, node};
 use crate::stop::{Stop, stop_at_end_of_input};
 use crate::terminal::status::{Status, fail};
 use crate::terminal::stdout::print;
@@ -48,7 +48,7 @@ const SLOW: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if args.keeping.limits.keys == Some(args::Keys::Latest) {
-        fail(crate::settings::defaults::NO_LATEST);
+        fail(defaults::NO_LATEST);
         return Ok(Exit::Usage);
     }
     if args.stdio {
@@ -88,7 +88,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         // If the parent is gone, the end of stdin stops the node in order.
         let _ = print(&[json!({"address": node.local_addr()}).to_string()]);
     }
-    let has_limits = created(&args).retention != Retention::default();
+    let has_limits = retention(&args.keeping.settings()) != Retention::default();
     let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     if !is_holder {
         // It may have got the directory this moment.
@@ -109,6 +109,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             }
         }
     }
+    mention_kept_defaults(&node, status);
     let mut roles = pin!(roles::report(&node, &dir, status));
     let served = loop {
         tokio::select! {
@@ -175,9 +176,7 @@ async fn start(args: &args::Serve, bucket: Option<&BucketOptions>) -> Result<Nod
     loop {
         // The sender may end between the failed start and a look after it.
         let was_busy = is_busy();
-        let started =
-            node::start_with(&args.home, &args.listen, &args.cluster, Some(created(args)), bucket.cloned())
-                .await;
+        let started = node::start_with(&args.home, &args.listen, &args.cluster, true, bucket.cloned()).await;
         match started {
             Err(_) if Instant::now() < until && (was_busy || is_busy()) => sleep(RETRY_INTERVAL).await,
             started => return started,
@@ -233,23 +232,34 @@ fn port_owner(address: &str) -> Option<Program> {
     address.to_socket_addrs().ok()?.find_map(|address| holder::listener(&address))
 }
 
-/// Names a channel that keeps everything: one that `send` created while no `serve` ran has none of its limits.
+/// Names a channel that keeps everything: one from before the limits has none of them.
 async fn mention_unlimited(node: Node, status: Status) {
     for info in node.channels("**").await.unwrap_or_default().iter().take(MAX_CHECKED) {
         let Ok(described) = node.settings(info.name.as_str()).await else { continue };
         if retention(&described.settings) == Retention::default() {
             return status.tell(format_args!(
-                "the channel {} keeps everything, and others may too: the limits of serve hold for channels that are created while it runs. \
-                 `netchan set` limits existing ones, and [defaults] in the configuration file all new ones",
+                "the channel {} keeps everything, and others may too: the limits of serve hold for new channels. `netchan set` limits existing ones",
                 info.name
             ));
         }
     }
 }
 
-/// The settings of channels that others create.
-fn created(args: &args::Serve) -> LogOptions {
-    args.keeping.settings().apply_to(&LogOptions::default())
+/// Names the defaults that hold although this command has not given them.
+fn mention_kept_defaults(node: &Node, status: Status) {
+    for (pattern, settings) in node.kept_defaults() {
+        if defaults::are_given(&pattern, &settings) {
+            continue;
+        }
+        let options = settings.apply_to(&LogOptions::default());
+        status.tell(format_args!(
+            "by the defaults of an earlier run, a new channel that matches {pattern} keeps {}; its durability is {}{}. \
+             --reset-defaults forgets them",
+            summary(&settings),
+            options.durability,
+            if options.unsealable { ", and it cannot be sealed" } else { "" }
+        ));
+    }
 }
 
 /// Serves one peer over stdin and stdout: from the data directory, or through the node that has it open.
@@ -260,7 +270,7 @@ async fn serve_stdio(args: &args::Serve) -> Result<Exit> {
         || closed::stdout().is_ok_and(|stdout| closed::has_no_reader(&stdout, Some(&Timespec::default())));
     let socket = home.data_dir()?.join("socket");
     for _ in 0..MAX_TRIES {
-        match open_nodes::start(args.listen.peers.apply_to(home.here(false)?.created(created(args)))).await {
+        match open_nodes::start(args.listen.peers.apply_to(home.here(false)?)).await {
             Ok(node) => {
                 let served = node.serve_stream(join(stdin(), stdout()), Side::Listener).await;
                 node.shutdown(SHUTDOWN).await?;

@@ -1,13 +1,14 @@
-//! The tables `[defaults."PATTERN"]` of the configuration file: settings for the new channels of this machine that match a pattern.
+//! The defaults for this machine's new channels: the options of `serve`, and `[defaults]` and the tables `[defaults."PATTERN"]` of the configuration file.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{ArgAction, Args, Command, FromArgMatches};
-use netchan::{ChannelName, NodeBuilder, Pattern, Settings};
+use netchan::{ChannelName, NodeBuilder, Pattern, Settings, Target, parse_names};
 
+use super::file::Config;
 use super::{checked, key, without_variables};
 use crate::args::{self, IdleExpiry, Keeping};
 
@@ -15,7 +16,17 @@ use crate::args::{self, IdleExpiry, Keeping};
 pub(crate) const NO_LATEST: &str = "`latest` cannot be a default, since a channel's senders must know of it: give --keys latest to create or send";
 
 /// Any command may hold the data directory and create channels for others, so each node of this process gets the tables.
-static TABLES: OnceLock<Vec<PatternDefaults>> = OnceLock::new();
+static GIVEN: OnceLock<Given> = OnceLock::new();
+
+/// The pattern of the general defaults.
+const ALL: &str = "**";
+
+#[derive(Default)]
+struct Given {
+    /// The settings by their patterns.
+    tables: Vec<(String, Settings)>,
+    resets: bool,
+}
 
 /// The keys of a table, as options.
 #[derive(Args)]
@@ -24,6 +35,12 @@ struct Options {
     keeping: Keeping,
     #[command(flatten)]
     expiry: IdleExpiry,
+}
+
+impl Options {
+    fn command() -> Command {
+        without_variables(Options::augment_args(Command::new("defaults").no_binary_name(true)))
+    }
 }
 
 /// One table.
@@ -42,7 +59,7 @@ impl PatternDefaults {
     /// The pattern, a key or a value is invalid.
     pub(crate) fn parse(pattern: &str, table: &toml::Table) -> Result<PatternDefaults> {
         let pattern = Pattern::new(pattern).context("this is not a pattern")?;
-        let command = without_variables(Options::augment_args(Command::new("defaults").no_binary_name(true)));
+        let command = Options::command();
         let (mut values, mut words) = (BTreeMap::new(), Vec::new());
         for (name, value) in table {
             let Some(arg) = command.get_arguments().find(|arg| key(arg).as_ref() == Some(name)) else {
@@ -84,31 +101,82 @@ pub(super) fn text(key: &str, value: &toml::Value) -> Result<OsString> {
     })
 }
 
-/// Returns true if one of the tables gives this channel a value for the setting `key`.
-pub(super) fn cover(tables: &[PatternDefaults], channel: &ChannelName, key: &str) -> bool {
-    let sets = |table: &&PatternDefaults| {
-        table.values.contains_key(key) || key == "hold_cursors" && table.values.contains_key("queue")
+/// Returns true if `name` is the key of a channel's setting.
+pub(super) fn is_of_channels(name: &str) -> bool {
+    static KEYS: LazyLock<Vec<String>> =
+        LazyLock::new(|| Options::command().get_arguments().filter_map(key).collect());
+    KEYS.iter().any(|key| key == name)
+}
+
+/// The channels that a command may create.
+pub(super) enum Created {
+    /// One of this machine.
+    Here(ChannelName),
+    /// Those of this machine after a prefix.
+    ManyHere,
+    /// Those of a node that is given by its address, a place or a command.
+    Away,
+}
+
+impl Created {
+    pub(super) fn by(command: &args::Command) -> Option<Created> {
+        let target = match command {
+            args::Command::Send(send) if send.via.is_some() => return Some(Created::Away),
+            args::Command::Send(send) => &send.target,
+            args::Command::Create(create) => &create.target,
+            args::Command::Copy(copy) => &copy.to,
+            _ => return None,
+        };
+        if target.starts_with('@') || parse_names(target).is_ok_and(|(remote, _)| remote.is_some()) {
+            Some(Created::Away)
+        } else if target.ends_with('/') {
+            Some(Created::ManyHere)
+        } else {
+            target.parse::<Target>().ok().map(|target| Created::Here(target.name))
+        }
+    }
+
+    /// Returns true if the node is to choose the setting `key`, though `[defaults]` has it. As the command's own choice, that general value would
+    /// override the one that the node has for the channel's name.
+    pub(super) fn leaves_to_node(&self, tables: &[PatternDefaults], key: &str) -> bool {
+        let mut setting = tables.iter().filter(|table| {
+            table.values.contains_key(key) || key == "hold_cursors" && table.values.contains_key("queue")
+        });
+        match self {
+            Created::Here(channel) => setting.any(|table| table.pattern.matches(&channel.base())),
+            Created::ManyHere => setting.next().is_some(),
+            Created::Away => is_of_channels(key),
+        }
+    }
+}
+
+/// Has [`apply_to`] use the defaults of this command line and configuration file from now on.
+pub(crate) fn install(command: &args::Command, config: &Config) {
+    // The commands that have these settings as options report an invalid one.
+    let of_file =
+        || PatternDefaults::parse(ALL, &config.of_channels()).map(|table| table.settings).unwrap_or_default();
+    let general = match command {
+        args::Command::Serve(serve) => serve.keeping.settings(),
+        args::Command::Call(_) | args::Command::Work(_) | args::Command::Bridge(_) => of_file(),
+        args::Command::Copy(copy) if copy.to.ends_with('/') => of_file(),
+        _ => Settings::default(),
     };
-    tables.iter().filter(sets).any(|table| table.pattern.matches(&channel.base()))
+    let by_pattern =
+        config.by_pattern.iter().map(|table| (table.pattern.to_string(), table.settings.clone()));
+    let tables = [(ALL.to_owned(), general)].into_iter().chain(by_pattern).collect();
+    let resets = matches!(command, args::Command::Serve(serve) if serve.reset_defaults);
+    GIVEN.get_or_init(|| Given { tables, resets });
 }
 
-/// Has [`apply_to`] use these tables from now on.
-pub(crate) fn install(command: &args::Command, tables: &[PatternDefaults]) {
-    // The options that `serve` gives to new channels have no place for an index, so it becomes a first table for all names.
-    let keys = command
-        .limits()
-        .and_then(|limits| limits.keys)
-        .filter(|_| matches!(command, args::Command::Serve(_)));
-    let for_all = keys.zip(Pattern::new("**").ok()).map(|(keys, pattern)| PatternDefaults {
-        pattern,
-        values: BTreeMap::new(),
-        settings: Settings::default().keys(keys.into()),
-    });
-    TABLES.get_or_init(|| for_all.into_iter().chain(tables.iter().cloned()).collect());
-}
-
-/// Gives the tables to a node with a data directory.
+/// Gives the defaults to a node with a data directory.
 pub(super) fn apply_to(builder: NodeBuilder) -> NodeBuilder {
-    let tables = TABLES.get().into_iter().flatten();
-    tables.fold(builder, |builder, table| builder.defaults(table.pattern.as_str(), table.settings.clone()))
+    let Given { tables, resets } = GIVEN.get_or_init(Given::default);
+    let builder = builder.reset_defaults(*resets);
+    tables.iter().fold(builder, |builder, (pattern, settings)| builder.defaults(pattern, settings.clone()))
+}
+
+/// Returns true if this command has given all these settings for the pattern.
+pub(crate) fn are_given(pattern: &str, settings: &Settings) -> bool {
+    let tables = || GIVEN.get_or_init(Given::default).tables.iter().filter(|(given, _)| given == pattern);
+    settings.iter().all(|(setting, value)| tables().any(|(_, given)| given.get(setting) == Some(value)))
 }

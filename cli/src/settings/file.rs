@@ -11,7 +11,7 @@ use netchan::Target;
 use netchan_formats::encoding;
 use serde::Deserialize;
 
-use super::defaults::{PatternDefaults, text};
+use super::defaults::{PatternDefaults, is_of_channels, text};
 use crate::args::grant_parts;
 
 /// An example of a file, with comments.
@@ -152,6 +152,12 @@ impl Config {
     /// The names of the settings in the file.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.defaults.keys().map(String::as_str)
+    }
+
+    /// The settings of channels under `[defaults]`.
+    pub(super) fn of_channels(&self) -> toml::Table {
+        let settings = self.defaults.iter().filter(|(key, _)| is_of_channels(key));
+        settings.map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     /// The value of a setting in the form of the command line. If the option takes several values, `between` separates them. A relative

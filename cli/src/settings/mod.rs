@@ -21,12 +21,12 @@ use std::fmt;
 use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, ValueHint};
-use netchan::{ChannelName, Target};
 use serde_json::json;
 
 use crate::args::help::{command, variable};
 use crate::args::{self, Cli};
 use crate::exit::Exit;
+use crate::settings::defaults::Created;
 use crate::settings::file::{Config, EXAMPLE, Named, Which};
 use crate::terminal::status::Plain;
 use crate::terminal::stdout::print;
@@ -136,7 +136,7 @@ pub(crate) fn settle(
         Err(error) => return alone(cli, error),
     };
     let target = cli.command.target().cloned();
-    let created = created_here(&cli.command);
+    let created = Created::by(&cli.command);
     let mut layers = Layers {
         known: known(&plain),
         variable: &variable,
@@ -190,23 +190,12 @@ pub(crate) fn settle(
     Ok(Settled { cli, config, settings, place, warnings, trouble: None })
 }
 
-/// The channel of this machine that the command may create with the settings of `[defaults]`.
-fn created_here(command: &args::Command) -> Option<ChannelName> {
-    let target = match command {
-        args::Command::Send(send) if send.via.is_none() => &send.target,
-        args::Command::Create(create) => &create.target,
-        args::Command::Copy(copy) => &copy.to,
-        _ => return None,
-    };
-    target.parse::<Target>().ok().filter(|target| target.remote.is_none()).map(|target| target.name)
-}
-
 /// The sources of settings besides the command line.
 struct Layers<'a> {
     known: BTreeMap<String, String>,
     variable: &'a dyn Fn(&str) -> Option<OsString>,
     config: &'a Config,
-    created: Option<ChannelName>,
+    created: Option<Created>,
     place: Option<Named<'a, 'a>>,
     used: Vec<Setting>,
     warnings: Vec<String>,
@@ -362,9 +351,11 @@ impl Layers<'_> {
     }
 
     fn of_file(&self, key: &str, arg: &Arg) -> Result<Option<(OsString, Origin)>> {
-        // As the command's own choice, the general value would override the one that the node has for the channel's name.
-        let is_covered = |channel| defaults::cover(&self.config.by_pattern, channel, key);
-        if !self.known.contains_key(key) || self.created.as_ref().is_some_and(is_covered) {
+        if self.config.keys().all(|written| written != key) {
+            return Ok(None);
+        }
+        let is_left = |created: &Created| created.leaves_to_node(&self.config.by_pattern, key);
+        if !self.known.contains_key(key) || self.created.as_ref().is_some_and(is_left) {
             return Ok(None);
         }
         let is_path = arg.get_value_hint() == ValueHint::AnyPath;

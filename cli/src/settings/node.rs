@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
 use netchan::{
-    BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target, parse_names,
+    BucketOptions, Error, ErrorKind, Node, NodeBuilder, Remote, StoreOptions, Target, parse_names,
 };
 use netchan_proto::limits::MAX_MEMBER_NAME;
 
@@ -123,20 +123,20 @@ pub(crate) async fn via() -> Result<Node> {
 /// # Errors
 /// The directory cannot be opened, or the address of `--listen` is not free. The default address may be in use.
 pub(crate) async fn start(home: &Home, listen: &Listen, cluster: &Cluster) -> Result<Node> {
-    start_with(home, listen, cluster, None, None).await
+    start_with(home, listen, cluster, false, None).await
 }
 
-/// Like [`start`]. With settings for new channels it is the node of `serve`, which succeeds the program that holds the directory.
+/// Like [`start`]. The node of `serve` is a standby, which succeeds the program that holds the directory.
 pub(crate) async fn start_with(
     home: &Home,
     listen: &Listen,
     cluster: &Cluster,
-    created: Option<LogOptions>,
+    is_standby: bool,
     bucket: Option<BucketOptions>,
 ) -> Result<Node> {
     let builder =
         home.here_with(true, &listen.grant)?.insecure(listen.insecure).require_tls(listen.require_tls);
-    let builder = builder.standby(created.is_some()).created(created.unwrap_or_default());
+    let builder = builder.standby(is_standby);
     let builder = listen.peers.apply_to(builder);
     let builder = bucket.into_iter().fold(builder, NodeBuilder::bucket);
     let builder = match listen.listen.as_deref() {

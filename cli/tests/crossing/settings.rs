@@ -26,6 +26,7 @@ pub(crate) const INDEXED: Setting = setting("keys", "indexed", "/keys", "\"index
 pub(crate) const LATEST: Setting = setting("keys", "latest", "/keys", "\"latest\"");
 pub(crate) const QUEUE: Setting = setting("queue", "", "/retention/queue", "true");
 pub(crate) const EXPIRY: Setting = setting("expire-idle", "1h", "/expire_idle_ns", "3600000000000");
+pub(crate) const BLOCK: Setting = setting("when-full", "block", "/retention/when_full", "\"block\"");
 
 /// Every option of `create`. No value removes a record of these tests.
 pub(crate) const ALL: [Setting; 17] = [
@@ -43,7 +44,7 @@ pub(crate) const ALL: [Setting; 17] = [
     setting("least-records", "5", "/retention/least_records", "5"),
     setting("hold-cursors", "1G", "/retention/hold_cursors", "1073741824"),
     setting("ceiling", "4G", "/retention/ceiling", "4294967296"),
-    setting("when-full", "block", "/retention/when_full", "\"block\""),
+    BLOCK,
     setting("unsealable", "", "/unsealable", "true"),
     setting("expire-at", "2200-01-01T00:00:00Z", "/expire_at", "\"2200-01-01T00:00:00.000000000Z\""),
 ];

@@ -618,3 +618,53 @@ fn the_configuration_file_has_defaults_for_patterns() {
     let shown = dir.run("config --config file").success().lines();
     assert_eq!(shown.last().unwrap(), "*/late          expire_idle = 3d");
 }
+
+// NC-ADM-060
+#[test]
+fn the_defaults_of_serve_hold_while_it_is_down_and_after_a_restore_until_they_are_reset() {
+    let dir = TestDir::new();
+    let bucket = format!("file://{}", dir.path("bucket").display());
+    std::fs::create_dir(dir.path("bucket")).unwrap();
+    let records = |name: &str| {
+        dir.run_with_stdin(&format!("send {name} --listen none"), b"x\n").success();
+        info_of(&dir, name)["retention"]["max_records"].as_u64()
+    };
+    let stop = |node: Process| {
+        node.signal("TERM");
+        node.wait().success().stderr
+    };
+    stop(dir.serve(&format!("--keep-records 7 --bucket {bucket}")).0);
+    assert_eq!(records("meanwhile"), Some(7));
+
+    std::fs::remove_dir_all(dir.path("data")).unwrap();
+    dir.run(&format!("restore {bucket}")).success();
+    assert_eq!(records("restored"), Some(7));
+    let said = stop(dir.serve("--keep-age 7d").0);
+    assert!(said.contains("--reset-defaults"), "{said}");
+    assert_eq!(records("restarted"), Some(7));
+
+    let said = stop(dir.serve("--reset-defaults --keep-age 7d").0);
+    assert!(!said.contains("--reset-defaults"), "{said}");
+    assert_eq!(records("reset"), None);
+}
+
+// NC-ADM-061
+#[test]
+fn a_general_default_of_the_sender_leaves_the_default_of_a_pattern_alone() {
+    let (dir, elsewhere) = (TestDir::new(), TestDir::new());
+    let general = "[defaults]\nhold_cursors = '1G'\n";
+    std::fs::write(elsewhere.path("file"), general).unwrap();
+    std::fs::write(dir.path("file"), format!("{general}[defaults.'jobs/**']\nqueue = true")).unwrap();
+    dir.run_with_stdin("send plain/a --listen none", b"x\n").success();
+    dir.run("copy plain/* jobs/ --config file").success();
+    dir.run("copy plain/* other/ --config file").success();
+    let (_node, address) = dir.serve("--config file");
+    elsewhere.run_with_stdin(&format!("send {address}/jobs/sent --config file"), b"x\n").success();
+    elsewhere.run(&format!("create {address}/jobs/created --config file")).success();
+    elsewhere.run_with_stdin("send own --listen none", b"x\n").success();
+    elsewhere.run(&format!("copy o* {address}/jobs/ --config file")).success();
+    for name in ["jobs/plain/a", "jobs/sent", "jobs/created", "jobs/own"] {
+        assert_eq!(info_of(&dir, name)["retention"]["queue"], true, "{name}");
+    }
+    assert_eq!(info_of(&dir, "other/plain/a")["retention"]["hold_cursors"], 1 << 30);
+}

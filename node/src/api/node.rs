@@ -85,6 +85,17 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.node().served_store().is_some()
     }
 
+    /// The [defaults](crate::NodeBuilder::defaults) that the data directory keeps, by their patterns. The general ones come first, as `**`.
+    /// Empty unless this node [holds](Self::is_holder) the directory.
+    #[must_use]
+    pub fn kept_defaults(&self) -> Vec<(String, netchan_proto::Settings)> {
+        let kept = self.0.node().defaults().kept.clone();
+        let general = (crate::core::defaults::ALL.to_owned(), kept.general);
+        let by_pattern =
+            kept.by_pattern.into_iter().map(|(pattern, settings)| (pattern.to_string(), settings));
+        [general].into_iter().chain(by_pattern).filter(|(_, settings)| !settings.is_empty()).collect()
+    }
+
     /// Returns true while its bucket is late in confirming that no other node has taken over. A service refuses new requests then.
     #[doc(hidden)]
     pub fn may_be_replaced(&self) -> bool {

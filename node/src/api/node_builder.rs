@@ -421,7 +421,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     }
 
     /// Settings of new channels, as far as those who create them do not choose their own: programs of this
-    /// machine and other nodes, by sending or with [`Node::create`].
+    /// machine and other nodes, by sending or with [`Node::create`]. The values that differ from [`LogOptions::default`] count as
+    /// [defaults](Self::defaults) for `**`, and the data directory keeps them.
     pub fn created(mut self, options: LogOptions) -> NodeBuilder<Rt> {
         self.settings.node.created = options;
         self
@@ -430,10 +431,14 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// Settings of the new channels whose names match a [`Pattern`](netchan_proto::Pattern), as far as their creators do not choose their own.
     /// They override [`created`](Self::created), and those of earlier calls whose patterns match too. Existing channels do not change.
     ///
+    /// The data directory keeps them for every program that opens it later. Those for `**`, if they come first, are the general defaults:
+    /// each replaces the value that was kept, and the other values stay. Those for other patterns together replace all that were kept for
+    /// patterns. A [shared](Self::shared) node that only borrows the directory stores nothing, and its defaults hold where the directory has none.
+    ///
     /// An [idle time](netchan_proto::Settings::expire_idle) needs no right of the creator. It is not given to a channel with partitions, to one that its
     /// creator gives a date, or to `netchan.retired`.
     ///
-    /// [`start`](Self::start) refuses a date, a number of partitions, and more than 256 calls with [`ErrorKind::Config`].
+    /// [`start`](Self::start) refuses a date, a number of partitions, and more than 256 patterns with [`ErrorKind::Config`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -457,6 +462,13 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Whether the data directory forgets the [defaults](Self::defaults) that it keeps, so that only those of this node hold.
+    /// [`start`](Self::start) refuses this for a node that only [borrows](Self::shared) the directory, with [`ErrorKind::Config`].
+    pub fn reset_defaults(mut self, reset: bool) -> NodeBuilder<Rt> {
+        self.settings.resets_defaults = reset;
+        self
+    }
+
     /// Opens the data directory and starts to listen. With a [bucket](Self::bucket), returns once the node is its owner or follower.
     ///
     /// # Errors
@@ -473,7 +485,11 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             let mut settings = self.settings;
             // Otherwise those who create channels here would get the error.
             netchan_store::check_limits(&settings.node.created)?;
-            settings.defaults = defaults::check(self.defaults, &settings.node.created)?;
+            settings.defaults = defaults::check(self.defaults, &settings.node.created)?.into();
+            if settings.resets_defaults && (settings.borrows() || settings.guest) {
+                let what = "a node that only borrows its data directory cannot reset the defaults; make it a standby";
+                return Err(Error::new(ErrorKind::Config, what));
+            }
             settings.node.limits.check()?;
             let (token_file, tokens) = match self.token_file {
                 Some(path) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use netchan_proto::settings::Setting;
 use netchan_proto::{ChannelName, Keys, LogOptions, Pattern, Settings, retirement};
-use netchan_store::Standby;
+use netchan_store::{ChannelDefaults, Standby, Store};
 
 use super::options::{MIN_IDLE, check_compression, merge};
 use crate::error::{Error, ErrorKind};
@@ -12,12 +12,16 @@ use crate::error::{Error, ErrorKind};
 /// Each new channel is matched against all patterns, and the file of a standby must hold them.
 const MAX_PATTERNS: usize = 256;
 
-/// The sources of a node's defaults, besides its settings for all new channels.
+/// The pattern whose defaults are the general ones, unless another pattern comes before it.
+pub(crate) const ALL: &str = "**";
+
+/// The sources of a node's defaults. Each overrides those before it, so that a channel is the same whichever program creates it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Defaults {
-    /// A later one overrides an earlier one.
-    pub(crate) by_pattern: Arc<[(Pattern, Settings)]>,
-    /// Its settings override this node's, so that a channel is the same whichever of the two creates it.
+    /// Those that this program has given.
+    pub(crate) own: Arc<ChannelDefaults>,
+    /// Those of the data directory, while this program holds it.
+    pub(crate) kept: ChannelDefaults,
     pub(crate) standby: Standby,
 }
 
@@ -42,11 +46,51 @@ impl Defaults {
     }
 
     fn select(&self, takes_general: bool, takes: impl Fn(&Pattern) -> bool) -> Settings {
-        let (general, of_standby) = self.standby.all_defaults();
-        let [own, of_standby] = [&*self.by_pattern, &of_standby]
-            .map(|all| all.iter().filter(|(pattern, _)| takes(pattern)).map(|(_, settings)| settings));
-        overlay(own.chain(takes_general.then_some(&general)).chain(of_standby).flat_map(Settings::iter))
+        let of_standby = self.standby.defaults();
+        let sources = [&*self.own, &self.kept, &of_standby];
+        let general = if takes_general { &sources[..] } else { &[] };
+        let general = general.iter().map(|source| &source.general);
+        let by_pattern = sources.iter().flat_map(|source| &source.by_pattern);
+        let matching = by_pattern.filter(|(pattern, _)| takes(pattern)).map(|(_, settings)| settings);
+        // No general default overrides that of a pattern, wherever it comes from.
+        overlay(general.chain(matching).flat_map(Settings::iter))
     }
+}
+
+/// Has the store keep the `given` defaults together with its `earlier` ones, and returns them all. Blocks.
+///
+/// A general setting that is not given stays, since it may have been forgotten. Patterns depend on their order, so they are replaced together.
+pub(crate) fn keep(
+    store: &Store,
+    earlier: ChannelDefaults,
+    given: &ChannelDefaults,
+) -> Result<ChannelDefaults, Error> {
+    let general = overlay(earlier.general.iter().chain(given.general.iter()));
+    let by_pattern = if given.by_pattern.is_empty() { earlier.by_pattern } else { given.by_pattern.clone() };
+    let all = ChannelDefaults { general: without_plain(&general), by_pattern };
+
+    let general = merge(&all.general, &LogOptions::default());
+    let of_patterns = all.by_pattern.iter().map(|(_, settings)| merge(settings, &general));
+    of_patterns.chain([general]).try_for_each(|options| netchan_store::check_limits(&options)).map_err(|why| {
+        let text = format!(
+            "the defaults do not fit those that the data directory keeps from an earlier run: {why}; or reset the directory's defaults"
+        );
+        Error::new(ErrorKind::Config, text)
+    })?;
+
+    // A node has to start on a full disk, so that channels can be deleted.
+    if !store.is_read_only()
+        && let Err(error) = store.set_defaults(&all)
+    {
+        tracing::warn!(%error, "cannot store the defaults of new channels: they hold only while this node runs");
+    }
+    Ok(all)
+}
+
+/// Leaves out the values that a channel has without any default.
+fn without_plain(settings: &Settings) -> Settings {
+    let plain = Settings::from(&LogOptions::default()).expire_idle(None).expire_at(None).keys(Keys::None);
+    overlay(settings.iter().filter(|(setting, value)| plain.get(*setting) != Some(*value)))
 }
 
 fn matches(pattern: &Pattern, name: &ChannelName) -> bool {
@@ -64,19 +108,25 @@ fn overlay(values: impl Iterator<Item = (Setting, u64)>) -> Settings {
 }
 
 /// Parses the patterns, and refuses defaults with which the creators of channels would get an error.
-pub(crate) fn check(
-    given: Vec<(String, Settings)>,
-    created: &LogOptions,
-) -> Result<Arc<[(Pattern, Settings)]>, Error> {
-    if given.len() > MAX_PATTERNS {
-        let text = format!("a node can have defaults for {MAX_PATTERNS} patterns, not {}", given.len());
+pub(crate) fn check(given: Vec<(String, Settings)>, created: &LogOptions) -> Result<ChannelDefaults, Error> {
+    // Only its creator gives a channel partitions.
+    let general = without_plain(&Settings::from(&LogOptions { partitions: None, ..*created }));
+    let mut defaults = ChannelDefaults { general, by_pattern: Vec::new() };
+    for (text, settings) in given {
+        let pattern = check_one(&text, &settings, &merge(&defaults.general, created))
+            .map_err(|why| Error::new(ErrorKind::Config, format!("the defaults for {text:?}: {why}")))?;
+        if text == ALL && defaults.by_pattern.is_empty() {
+            defaults.general = overlay(defaults.general.iter().chain(settings.iter()));
+        } else {
+            defaults.by_pattern.push((pattern, settings));
+        }
+    }
+    let count = defaults.by_pattern.len();
+    if count > MAX_PATTERNS {
+        let text = format!("a node can have defaults for {MAX_PATTERNS} patterns, not {count}");
         return Err(Error::new(ErrorKind::Config, text));
     }
-    let checked = given.into_iter().map(|(text, settings)| match check_one(&text, &settings, created) {
-        Ok(pattern) => Ok((pattern, settings)),
-        Err(why) => Err(Error::new(ErrorKind::Config, format!("the defaults for {text:?}: {why}"))),
-    });
-    checked.collect()
+    Ok(defaults)
 }
 
 fn check_one(text: &str, settings: &Settings, created: &LogOptions) -> Result<Pattern, String> {

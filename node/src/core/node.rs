@@ -119,6 +119,7 @@ impl NodeCore {
     pub fn new(config: NodeConfig) -> Result<NodeCore, Error> {
         let granted = config.grants.iter().map(|(token, may)| (token.clone(), (*may).into()));
         let tokens = AcceptedTokens { main: config.token.clone(), granted: granted.collect(), renewal: None };
+        let kept = config.store.as_ref().map(Store::defaults).transpose()?.unwrap_or_default();
         NodeCore::with(
             config,
             Arc::new(CurrentTokens::new(tokens)),
@@ -128,7 +129,7 @@ impl NodeCore {
                 heartbeat: None,
                 max_window: MAX_WINDOW,
             },
-            Defaults::default(),
+            Defaults { kept, ..Defaults::default() },
         )
     }
 

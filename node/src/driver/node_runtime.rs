@@ -23,9 +23,9 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::limits::HANDSHAKE_TIMEOUT;
-use netchan_proto::{Compression, Instant, Pattern, Side};
+use netchan_proto::{Compression, Instant, Side};
 use netchan_store::bucket::BucketOptions;
-use netchan_store::{Standby, Store, StoreOptions};
+use netchan_store::{ChannelDefaults, Standby, Store, StoreOptions};
 
 use self::given_listener::GivenListener;
 pub(super) use self::repeat::repeat;
@@ -33,7 +33,7 @@ use self::shutdown::{Shutdown, Stage};
 use crate::client::locate;
 use crate::core::config::NodeConfig;
 use crate::core::custody::Role;
-use crate::core::defaults::Defaults;
+use crate::core::defaults::{self, Defaults};
 use crate::core::directory::Directory;
 use crate::core::node::{LinkSettings, NodeCore};
 use crate::core::spare_port::SparePort;
@@ -88,13 +88,22 @@ pub(crate) struct Settings {
     pub(crate) tokens: AcceptedTokens,
     /// Limits. The store is added when this program holds the data directory.
     pub(crate) node: NodeConfig,
-    /// The settings of new channels by pattern.
-    pub(crate) defaults: Arc<[(Pattern, netchan_proto::Settings)]>,
+    pub(crate) defaults: Arc<ChannelDefaults>,
+    pub(crate) resets_defaults: bool,
 }
 
 impl Settings {
-    fn all_defaults(&self) -> Defaults {
-        Defaults { by_pattern: Arc::clone(&self.defaults), standby: Standby::of(self.data_dir.as_deref()) }
+    /// The defaults of a node with this store. Unless it only borrows the directory, its own are stored there first. Blocks.
+    fn all_defaults(&self, store: Option<&Store>) -> Result<Defaults, Error> {
+        let kept = match store {
+            None => ChannelDefaults::default(),
+            Some(store) if self.borrows() => store.defaults()?,
+            Some(store) if self.resets_defaults => {
+                defaults::keep(store, ChannelDefaults::default(), &self.defaults)?
+            }
+            Some(store) => defaults::keep(store, store.defaults()?, &self.defaults)?,
+        };
+        Ok(Defaults { own: Arc::clone(&self.defaults), kept, standby: Standby::of(self.data_dir.as_deref()) })
     }
 
     fn links(&self) -> LinkSettings {
@@ -226,7 +235,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
                 settings.links(),
-                settings.all_defaults(),
+                settings.all_defaults(None)?,
             )?),
             tokens,
             token_file: Mutex::default(),
@@ -360,12 +369,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
         store.iter().for_each(|store| self.settings.apply_to(store));
+        let defaults = self.settings.all_defaults(store.as_ref())?;
         NodeCore::with(
             Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
             Arc::clone(&self.tokens),
             Arc::clone(&self.spare_port),
             self.settings.links(),
-            self.settings.all_defaults(),
+            defaults,
         )
     }
 

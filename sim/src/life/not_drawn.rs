@@ -69,6 +69,11 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
         options: &[("NodeBuilder", &["only_reads"])],
     },
     NotDrawn {
+        what: "defaults that change between runs",
+        why: "The oracle knows one set of defaults for a whole life. The library's tests and the crossing test restart with others.",
+        options: &[("NodeBuilder", &["reset_defaults"])],
+    },
+    NotDrawn {
         what: "typed values",
         why: "They concern the encoding of payloads, and not which records are kept.",
         options: &[

@@ -17,6 +17,7 @@
 //! | `directory`, `identity`, `shared_sync` | the files and directories, the identities in them, and their syncs |
 //! | `creation_order` | channels in the order of their creation |
 //! | `channel`, `partitions`, `deletion` | creates, opens and deletes channels |
+//! | `defaults` | the settings that the directory keeps for new channels |
 //! | `upkeep` | closes idle logs, and opens others for retention by age |
 //! | `expiry`, `lifetime` | deletes channels whose time is over |
 //! | `keys` | which channels have an index of their keys |
@@ -55,6 +56,7 @@ mod catalogue;
 mod changes;
 mod channel;
 mod creation_order;
+mod defaults;
 mod deletion;
 pub(crate) mod directory;
 mod ends;

@@ -168,3 +168,27 @@ fn the_next_change_after_a_failed_write_or_sync_is_durable_with_all_before_it() 
         }
     }
 }
+
+// NC-DSK-173
+#[test]
+fn defaults_survive_a_power_cut_and_those_of_a_later_format_are_not_taken_for_none() {
+    use netchan_proto::{Pattern, Settings};
+    let disk = SimDisk::new(1);
+    let defaults = netchan_store::ChannelDefaults {
+        general: Settings::default().max_records(Some(5)),
+        by_pattern: vec![(Pattern::new("jobs/**").unwrap(), Settings::default().hold_cursors(Some(7)))],
+    };
+    let store = open(&disk);
+    store.set_defaults(&defaults).unwrap();
+    disk.lose_all();
+    let store = open(&disk);
+    assert_eq!(store.defaults().unwrap(), defaults);
+    assert_eq!(store.state().get(b"store/defaults").unwrap(), "NCDFLT01\n9 5\nfor jobs/** 14 7\n");
+
+    let operations = disk.operations();
+    store.set_defaults(&defaults).unwrap();
+    assert_eq!(disk.operations(), operations);
+
+    store.state().put(b"store/defaults", b"NCDFLT02\n9 5\n").unwrap();
+    assert!(matches!(store.defaults(), Err(StoreError::LaterFormat { .. })));
+}

@@ -3,12 +3,14 @@
 use serde_json::Value;
 
 use super::{Use, of};
+use crate::settings::{self, Setting, Source};
 use crate::table::operations;
 use crate::world::{Outcome, World, values_in};
 
 pub(super) const USES: &[Use] = &[
     of(&["serve"], "serve after a stop", |world| restart(world, "TERM")),
     of(&["serve"], "serve after a kill", |world| restart(world, "KILL")),
+    of(&["serve"], "serve without the earlier options", restart_without_options),
     of(&["serve"], "serve as a follower", follow),
     of(&["serve"], "serve after a takeover", take_over),
     of(&["find", "http:findChannel"], "find", find),
@@ -22,6 +24,26 @@ fn restart(world: &mut World, signal: &str) -> Outcome {
     world.meanwhile()?;
     world.must(&format!("down {signal} && up"))?;
     world.meanwhile()
+}
+
+/// New channels get the defaults of an earlier run, whichever program creates them.
+fn restart_without_options(world: &mut World) -> Outcome {
+    let stem = world.fresh("kept") + "-";
+    let mut expected: Vec<Setting> = world.kind.settings().to_vec();
+    expected.retain(|setting| setting.comes_from(Source::Pattern));
+    world.must(&settings::pattern_table(&stem, &expected))?;
+    expected.push(settings::BLOCK);
+    world.must(&format!("down; up {}; down", settings::BLOCK.as_option()))?;
+
+    // A directory that needs its bucket opens only for serve.
+    let before = ["[ -z \"$OPTIONS\" ] || NETCHAN_CONFIG=none up", "down; NETCHAN_CONFIG=none up"];
+    for (number, before) in before.into_iter().enumerate() {
+        world.must(&format!("{before}; echo 1 | NETCHAN_CONFIG=none netchan send {stem}{number}"))?;
+        let info = world.json(&format!("netchan info {stem}{number} --json"))?;
+        let missing: Vec<_> = expected.iter().filter(|setting| !setting.is_in(&info)).collect();
+        world.expect("the defaults that are missing", missing, Vec::new())?;
+    }
+    world.must("down; up --reset-defaults").map(drop)
 }
 
 /// Makes the node the owner of its bucket in safe mode, and starts a follower, whose HTTP port is `$OTHER`.

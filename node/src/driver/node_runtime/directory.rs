@@ -10,7 +10,6 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use netchan_proto::LogOptions;
 use netchan_store::Store;
 
 use super::listening::TrustedListener;
@@ -167,9 +166,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if !self.directory.custody(|custody| custody.may_claim()) {
             return;
         }
-        let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
-        let own = own.map(netchan_proto::Settings::from).unwrap_or_default();
-        match node.standby().claim_with(&own, &self.settings.defaults) {
+        match node.standby().claim(&self.settings.defaults) {
             Ok(Some(claim)) => self.directory.custody(|custody| custody.claimed(claim)),
             Ok(None) => {}
             // On a full disk it serves all the same, and tries again with the next call.
