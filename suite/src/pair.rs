@@ -51,7 +51,13 @@ impl<S: TestRuntime, R: TestRuntime> Pair<S, R> {
 
 /// A node with its data in `dir` that listens on the loopback interface.
 pub(crate) fn listening<S: TestRuntime>(dir: &Path) -> NodeBuilder<S> {
-    Node::builder().data_dir(dir).listen("127.0.0.1:0")
+    listening_at(dir, "127.0.0.1:0")
+}
+
+/// The same at this address.
+pub(crate) fn listening_at<S: TestRuntime>(dir: &Path, address: impl ToString) -> NodeBuilder<S> {
+    // The tests for Windows run under Wine, which does not show the process of a connection.
+    Node::builder().data_dir(dir).listen(address.to_string()).insecure(cfg!(windows))
 }
 
 pub(crate) fn start<A: TestRuntime>(builder: NodeBuilder<A>) -> Node<A> {

@@ -9,7 +9,7 @@ use netchan_node::api::prelude::{
 };
 
 use crate::pair::{
-    Pair, has_failed, is_at_end, listening, open, open_sender, payload, receives, send, start,
+    Pair, has_failed, is_at_end, listening, listening_at, open, open_sender, payload, receives, send, start,
 };
 use crate::runtime::TestRuntime;
 
@@ -71,7 +71,7 @@ pub fn a_receiver_can_open_before_its_node_and_channel_exist<S: TestRuntime, R: 
     let client = start::<R>(Node::builder());
     let mut receiver = open(client.receiver(format!("{free}/early")).from(Start::Earliest));
     let reading = thread::spawn(move || receives::<R>(&mut receiver, 0, words(&["bird", "worm"])));
-    let server = start::<S>(Node::builder().data_dir(dir.path()).listen(free.to_string()));
+    let server = start::<S>(listening_at(dir.path(), free));
     let log = open_sender(server.sender("early"));
     send::<S>(&log, "bird");
     send::<S>(&log, "worm");
@@ -90,7 +90,7 @@ pub fn a_sender_creates_a_channel_with_its_settings_on_a_node_that_starts_later<
     let log = open_sender(client.sender(format!("{free}/early")).retention(retention).unsealable(true));
     let sent = send::<R>(&log, "bird");
     let created = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
-    let server = start::<S>(Node::builder().data_dir(dir.path()).listen(free.to_string()).created(created));
+    let server = start::<S>(listening_at(dir.path(), free).created(created));
     R::durable(&sent).unwrap();
     let options = S::wait(|| server.settings("early")).unwrap().settings.apply_to(&LogOptions::default());
     assert_eq!((options.retention, options.unsealable), (retention, true));

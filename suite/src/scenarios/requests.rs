@@ -7,7 +7,9 @@ use std::thread;
 use netchan_node::Node;
 use netchan_node::api::prelude::{ErrorKind, NewRecord, Note, Offset, ProducerId, ReaderKind, Start};
 
-use crate::pair::{Pair, has_failed, is_at_end, listening, open, open_sender, receives, send, start};
+use crate::pair::{
+    Pair, has_failed, is_at_end, listening, listening_at, open, open_sender, receives, send, start,
+};
 use crate::runtime::TestRuntime;
 
 /// Records that were sent twice are stored once.
@@ -64,7 +66,7 @@ pub fn a_full_send_queue_refuses_records_and_loses_none<S: TestRuntime, R: TestR
         R::flush(&log).unwrap();
     });
     let dir = tempfile::tempdir().unwrap();
-    let server = start::<S>(Node::builder().data_dir(dir.path()).listen(free.to_string()));
+    let server = start::<S>(listening_at(dir.path(), free));
     let mut receiver = open(server.receiver("later").from(Start::Earliest));
     receives::<S>(&mut receiver, 0, (0..=taken).map(|number| vec![number; 1 << 20]));
     waiting.join().unwrap();
