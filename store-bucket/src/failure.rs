@@ -27,6 +27,19 @@ impl Failure {
         Failure::Unavailable(format!("{peer} did not answer for {} s", after.as_secs()))
     }
 
+    pub(crate) fn no_authorities(peer: &str) -> Failure {
+        Failure::Refused(format!(
+            "no certificate authority was found with which to check {peer}; install the system's certificates, or name a file with them in SSL_CERT_FILE or AWS_CA_BUNDLE"
+        ))
+    }
+
+    /// With the bucket's name twice in the path, the server takes the second one for the name of an object.
+    pub(crate) fn listing_as_object(peer: &str) -> Failure {
+        Failure::Refused(format!(
+            "{peer} takes a listing for the read of an object; remove the bucket's name from the end of AWS_ENDPOINT_URL"
+        ))
+    }
+
     pub(crate) fn of(error: &(dyn Error + 'static)) -> Failure {
         let cause = root_cause(error);
         if let Some(failure) = cause.downcast_ref::<Failure>() {

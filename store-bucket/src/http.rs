@@ -54,6 +54,7 @@ const RESERVED_BYTES: u64 = 16 << 20;
 #[debug("Http")]
 pub(crate) struct Http {
     tls: Arc<ClientConfig>,
+    has_authorities: bool,
     proxy: Arc<Matcher>,
     allows_imdsv1: bool,
     connections: Arc<Mutex<Connections>>,
@@ -69,16 +70,19 @@ struct Connections {
 impl Http {
     #[allow(deprecated, reason = "ring, as between nodes")]
     pub(crate) fn new(settings: &Settings, ca_bundle: Option<&str>) -> Result<Http, OpenError> {
+        let roots = roots(ca_bundle)?;
+        let has_authorities = !roots.is_empty();
         let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(OpenError::settings)?
-            .with_root_certificates(roots(ca_bundle)?)
+            .with_root_certificates(roots)
             .with_no_client_auth();
         let [proxy, exceptions] =
             ["https_proxy", "no_proxy"].map(|name| settings.get(name).unwrap_or_default());
         let proxy = Matcher::builder().https(proxy).no(exceptions).build();
         Ok(Http {
             tls: Arc::new(tls),
+            has_authorities,
             proxy: Arc::new(proxy),
             allows_imdsv1: settings.is_on("imdsv1_fallback"),
             connections: Arc::default(),
@@ -91,6 +95,10 @@ impl Http {
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let peer = peer(request.uri());
+        if request.uri().scheme_str() == Some("https") && !self.has_authorities {
+            return Err(Failure::no_authorities(&peer));
+        }
+        let is_listing = is_listing(&request);
         let patience = self.patience(&request);
         let (mut head, body) = request.into_parts();
         head.headers
@@ -115,14 +123,16 @@ impl Http {
         let is_handled = handles_denial && head.status == StatusCode::FORBIDDEN;
         match Failure::of_response(&peer, &head, &body, &secrets).filter(|_| !is_handled) {
             Some(failure) => Err(failure),
+            None if is_listing && head.status == StatusCode::NOT_FOUND => {
+                Err(Failure::listing_as_object(&peer))
+            }
             None => Ok(HttpResponse::from_parts(head, body.into())),
         }
     }
 
     /// Returns how long a request may show no progress.
     fn patience(&self, request: &HttpRequest) -> Duration {
-        let is_listing = request.uri().query().is_some_and(|query| query.contains("prefix="));
-        if is_listing || matches!(*request.method(), Method::POST | Method::DELETE) {
+        if is_listing(request) || matches!(*request.method(), Method::POST | Method::DELETE) {
             return LONG_TIMEOUT;
         }
         let is_slow = self.connections().last_timeout.is_some_and(|time| time.elapsed() < SLOW_PERIOD);
@@ -196,6 +206,10 @@ fn roots(ca_bundle: Option<&str>) -> Result<RootCertStore, OpenError> {
         None => rustls_native_certs::load_native_certs().certs,
     });
     Ok(roots)
+}
+
+fn is_listing(request: &HttpRequest) -> bool {
+    request.uri().query().is_some_and(|query| query.contains("prefix="))
 }
 
 /// Names the server for messages.

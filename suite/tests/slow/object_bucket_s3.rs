@@ -106,6 +106,28 @@ fn a_redirect_is_refused_with_its_target() {
 }
 
 #[test]
+fn an_endpoint_that_ends_in_the_name_of_the_bucket_is_refused() {
+    let mock = Mock::start(|_| error(404, "NoSuchKey", "There is no such key."));
+    let endpoint = format!("{}/test", mock.url());
+    let bucket =
+        open_with("s3://test/a", env_with(mock.address, &[("AWS_ENDPOINT_URL", &endpoint)])).unwrap();
+    assert_refused(ask(&bucket, netchan_store::bucket::Request::List { folder: "data" }), "AWS_ENDPOINT_URL");
+}
+
+#[test]
+fn without_certificate_authorities_only_https_is_refused() {
+    let mock = Mock::start(|_| response(200, ""));
+    let empty = tempfile::NamedTempFile::new().unwrap();
+    let create_over = |scheme: &str| {
+        let endpoint = format!("{scheme}://{}", mock.address);
+        let settings = [("AWS_ENDPOINT_URL", &*endpoint), ("AWS_CA_BUNDLE", empty.path().to_str().unwrap())];
+        ask(&open_with("s3://test/a", env_with(mock.address, &settings)).unwrap(), create("probe", ""))
+    };
+    assert_refused(create_over("https"), "no certificate authority");
+    assert_eq!(create_over("http"), Reply::Done);
+}
+
+#[test]
 fn uploads_have_checksums_once_object_lock_asks_for_them() {
     let mock = Mock::start(|head| match head.contains("x-amz-checksum-sha256: ") {
         true => response(if head.contains("if-none-match: *") { 200 } else { 400 }, ""),
