@@ -35,7 +35,7 @@ use crate::failure::Failure;
 use crate::quote;
 use crate::settings::Settings;
 
-/// Short enough to repeat an entry on a new connection before a follower takes over.
+/// A longer one would let a dead connection delay the acknowledgements of safe mode.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Applies for `SLOW_PERIOD` after a timeout, since the server or the link may only be slow.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,6 +65,17 @@ struct Connections {
     direct: Option<Client<HttpsConnector<Tcp>, Upload>>,
     proxied: Option<Client<HttpsConnector<Tunnel<Tcp>>, Upload>>,
     last_timeout: Option<Instant>,
+    last_entry: Option<Uri>,
+}
+
+impl Connections {
+    /// An entry that is sent again gets a new connection: the idle ones may be as dead as that of its first attempt.
+    fn note_entry(&mut self, uri: &Uri) {
+        if self.last_entry.replace(uri.clone()).as_ref() == Some(uri) {
+            self.direct = None;
+            self.proxied = None;
+        }
+    }
 }
 
 impl Http {
@@ -97,6 +108,9 @@ impl Http {
         let peer = peer(request.uri());
         if request.uri().scheme_str() == Some("https") && !self.has_authorities {
             return Err(Failure::no_authorities(&peer));
+        }
+        if is_entry(&request) {
+            self.connections().note_entry(request.uri());
         }
         let is_listing = is_listing(&request);
         let patience = self.patience(&request);
@@ -210,6 +224,10 @@ fn roots(ca_bundle: Option<&str>) -> Result<RootCertStore, OpenError> {
 
 fn is_listing(request: &HttpRequest) -> bool {
     request.uri().query().is_some_and(|query| query.contains("prefix="))
+}
+
+fn is_entry(request: &HttpRequest) -> bool {
+    request.method() == Method::PUT && request.uri().path().rsplit('/').nth(1) == Some("journal")
 }
 
 /// Names the server for messages.

@@ -279,18 +279,19 @@ impl Chain {
                 search.date(entry_with_hash(outcome, &hash).as_ref());
                 self.search(search, now)?;
             }
-            Purpose::Create(entry, hash) => match (entry.kind, is_created) {
-                (EntryKind::Claim, true) => {
-                    self.requests.add(
-                        Purpose::CheckClaim(entry, hash),
-                        Request::List { folder: "checkpoint" },
-                        now,
-                    );
+            Purpose::Create(entry, hash) => {
+                // Either attempt decides for both.
+                self.requests.cancel(|purpose| matches!(purpose, Purpose::Create(..)));
+                match (entry.kind, is_created) {
+                    (EntryKind::Claim, true) => {
+                        let list = Request::List { folder: "checkpoint" };
+                        self.requests.add(Purpose::CheckClaim(entry, hash), list, now);
+                    }
+                    (EntryKind::Claim, false) => self.read(now),
+                    (_, true) => self.confirm(entry, hash, Event::Appended, now)?,
+                    (_, false) => return Err(BucketError::Replaced),
                 }
-                (EntryKind::Claim, false) => self.read(now),
-                (_, true) => self.confirm(entry, hash, Event::Appended, now)?,
-                (_, false) => return Err(BucketError::Replaced),
-            },
+            }
             // The number may have been free only because its entry was deleted.
             Purpose::CheckClaim(claim, _) if newest(&outcome) > claim.number => self.reload(now),
             Purpose::CheckClaim(claim, hash) => self.confirm(claim, hash, Event::Claimed, now)?,
@@ -354,12 +355,16 @@ impl Chain {
             let time = self.stamp.map_or(self.time, |previous| previous.time.max(self.time));
             entry.data = Stamp { time, history }.after(&entry.data);
         }
-        let (name, bytes) = (Object::Entry(entry.number).to_string(), entry.encode());
-        self.requests.add(
-            Purpose::Create(entry, Sha256::digest(&bytes).into()),
-            Request::Create { name, bytes },
-            now,
-        );
+        let bytes = entry.encode();
+        let hash = Sha256::digest(&bytes).into();
+        let request = Request::Create { name: Object::Entry(entry.number).to_string(), bytes };
+        // A connection that hangs would time out only after a follower has taken over. The first attempt goes on, since it may
+        // only be slow. An idle owner has been silent for one fifth already, which leaves two fifths for the second attempt.
+        if let Some(takeover) = entry.takeover {
+            let due = now.plus(takeover * 2 / 5);
+            self.requests.add(Purpose::Create(entry.clone(), hash), request.clone(), due);
+        }
+        self.requests.add(Purpose::Create(entry, hash), request, now);
     }
 
     fn confirm(

@@ -76,7 +76,8 @@ pub struct RequestId(u64);
 struct Open<T> {
     purpose: T,
     request: Request,
-    since: Instant,
+    /// The time when it was first sent.
+    since: Option<Instant>,
     /// The time to send it; `None` while it is on its way.
     due: Option<Instant>,
     pause: Duration,
@@ -100,13 +101,14 @@ impl<T> Requests<T> {
         Requests { open: BTreeMap::new(), made: 0, attempts: 0, failures: 0, uploaded: 0 }
     }
 
-    pub(super) fn add(&mut self, purpose: T, request: Request, now: Instant) -> RequestId {
+    /// Adds a request that is first sent at `due`.
+    pub(super) fn add(&mut self, purpose: T, request: Request, due: Instant) -> RequestId {
         self.made += 1;
         let open = Open {
             purpose,
             request,
-            since: now,
-            due: Some(now),
+            since: None,
+            due: Some(due),
             pause: FIRST_PAUSE,
             compares: false,
             failure: None,
@@ -131,6 +133,7 @@ impl<T> Requests<T> {
     pub(super) fn poll(&mut self, now: Instant) -> Option<(RequestId, Request)> {
         let (id, open) = self.open.iter_mut().find(|(_, open)| open.due.is_some_and(|due| due <= now))?;
         open.due = None;
+        open.since.get_or_insert(now);
         self.attempts += 1;
         Some(match &open.request {
             Request::Create { name, .. } if open.compares => {
@@ -182,7 +185,8 @@ impl<T> Requests<T> {
 
     /// The error of the oldest request that has failed or is slow.
     pub(super) fn trouble(&self, now: Instant) -> Option<BucketError> {
-        let is_slow = || self.open.values().any(|open| now.since(open.since) >= SLOW);
+        let is_slow =
+            || self.open.values().filter_map(|open| open.since).any(|since| now.since(since) >= SLOW);
         let failure = self.open.values().find_map(|open| open.failure.clone());
         failure.or_else(|| is_slow().then(|| BucketError::Unavailable("no answer".to_owned())))
     }

@@ -128,6 +128,16 @@ fn without_certificate_authorities_only_https_is_refused() {
 }
 
 #[test]
+fn an_entry_that_is_sent_again_gets_a_new_connection() {
+    let mock = Mock::start(|_| response(200, ""));
+    let bucket = mock.open("s3://test");
+    for attempts in 1..=3 {
+        assert_eq!(ask(&bucket, create("journal/1", "")), Reply::Done);
+        assert_eq!(mock.connections.load(SeqCst), attempts);
+    }
+}
+
+#[test]
 fn uploads_have_checksums_once_object_lock_asks_for_them() {
     let mock = Mock::start(|head| match head.contains("x-amz-checksum-sha256: ") {
         true => response(if head.contains("if-none-match: *") { 200 } else { 400 }, ""),

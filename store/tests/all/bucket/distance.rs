@@ -1,4 +1,4 @@
-//! A follower that is far from the bucket, in virtual time.
+//! Nodes whose bucket is far or slow, or whose disk is, in virtual time.
 
 use std::collections::VecDeque;
 use std::sync::mpsc;
@@ -73,4 +73,28 @@ fn a_far_follower_keeps_up_with_fifty_entries_a_second_and_tells_its_lag() {
         }
     }
     assert!(now.since(death) >= TAKEOVER.unwrap() && longest_lag >= Duration::from_millis(400));
+}
+
+// NC-BKT-027
+#[test]
+fn an_entry_without_an_answer_is_sent_again_and_the_first_outcome_counts() {
+    for answered in [0, 1] {
+        let (bucket, start) = (Memory::default(), Instant(0));
+        let mut owner = Chain::new(Some([1; 16]), start);
+        while owner.stage() != Stage::Idle {
+            upload(&mut owner, &bucket, start);
+        }
+        owner.append(Vec::new(), Bytes::new(), TAKEOVER, start);
+        let first = owner.poll_request(start).unwrap();
+        let later = start.plus(Duration::from_secs(2));
+        assert_eq!((owner.poll_request(start), owner.deadline()), (None, Some(later)));
+        let mut attempts = [first, owner.poll_request(later).unwrap()];
+        assert_eq!(attempts[0].1, attempts[1].1);
+
+        attempts.rotate_left(answered);
+        for (id, request) in attempts {
+            owner.handle_reply(id, ask(&bucket, request), later);
+            assert_eq!((owner.stage(), owner.manifest().number, owner.is_busy()), (Stage::Idle, 2, false));
+        }
+    }
 }
