@@ -15,7 +15,7 @@ use super::files::{self, disk_error, failed};
 use crate::disk::{Disk, Open, if_found};
 use crate::link::tombstones;
 use crate::log::segment::HEAD_LEN;
-use crate::meta;
+use crate::{StoreOptions, meta, parallel};
 
 /// Objects that are fetched at a time, and the bytes on their way from which no further one is asked for.
 const PARALLEL: usize = 64;
@@ -206,10 +206,7 @@ impl Download {
                 self.remove(file, manifest).map_err(failed("removing", file))?;
             }
             for (file, bytes) in plan.replace {
-                self.add(file).map_err(failed("creating", file))?;
-                meta::replace(&*self.disk, &file.dir(), &file.kind.to_string(), &bytes)
-                    .map_err(disk_error)?;
-                self.bytes_fetched += bytes.len() as u64;
+                self.write_small(file, &bytes)?;
             }
             self.small.clone_from(&manifest.small);
         } else {
@@ -318,6 +315,16 @@ impl Download {
         self.disk.open(&file.to_string(), how)?.write_all_at(&[IoSlice::new(bytes)], pos)
     }
 
+    fn write_small(&mut self, file: FileName, bytes: &[u8]) -> Result<(), BucketError> {
+        // No store opens a copy before all of it is synced, and the next download replaces a torn file.
+        if self.comparison == Comparison::Copy && !self.local.contains_key(&file) {
+            return self.write(file, 0, bytes).map_err(failed("writing", file));
+        }
+        self.add(file).map_err(failed("creating", file))?;
+        self.bytes_fetched += bytes.len() as u64;
+        meta::replace(&*self.disk, &file.dir(), &file.kind.to_string(), bytes).map_err(disk_error)
+    }
+
     fn remove(&mut self, file: FileName, manifest: &Manifest) -> io::Result<()> {
         self.local.remove(&file);
         self.unsynced.remove(&file);
@@ -337,16 +344,28 @@ impl Download {
 
     /// Makes all rounds durable.
     pub(super) fn sync(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
-        let mut dirs = BTreeSet::from([String::new(), "channels".to_owned()]);
-        for file in std::mem::take(&mut self.unsynced) {
+        let unsynced = Vec::from_iter(std::mem::take(&mut self.unsynced));
+        let logs: Vec<_> = unsynced.chunk_by(|a, b| a.log == b.log).collect();
+        let threads = parallel::few_threads(StoreOptions::default().commit, logs.len());
+        let synced = parallel::map(threads, &logs, |files| self.sync_log(files, manifest));
+        synced.into_iter().collect::<Result<(), _>>()?;
+        self.sync_dir("channels")?;
+        self.sync_dir("")
+    }
+
+    /// Syncs files of one log, and their directory.
+    fn sync_log(&self, files: &[FileName], manifest: &Manifest) -> Result<(), BucketError> {
+        for &file in files {
             let open = self.disk.open(&file.to_string(), Open::Write).map_err(failed("opening", file))?;
             if self.comparison == Comparison::Copy && file.is_segment() {
                 open.set_len(manifest.len_of(file)).map_err(failed("cutting", file))?;
             }
             open.sync().map_err(failed("syncing", file))?;
-            dirs.insert(file.dir());
         }
-        dirs.iter()
-            .try_for_each(|dir| if_found(self.disk.sync_dir(dir)).map(drop).map_err(failed("syncing", dir)))
+        files.first().map_or(Ok(()), |file| self.sync_dir(&file.dir()))
+    }
+
+    fn sync_dir(&self, dir: &str) -> Result<(), BucketError> {
+        if_found(self.disk.sync_dir(dir)).map(drop).map_err(failed("syncing", dir))
     }
 }

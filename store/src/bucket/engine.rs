@@ -49,6 +49,8 @@ pub struct Engine {
     started: Instant,
     /// The time when the node last got on, or had nothing to wait for.
     progress: Instant,
+    /// The last step has compared or written files. However long that took, it was no wait for the bucket.
+    has_used_disk: bool,
     stopping_since: Option<Instant>,
     trouble: TroubleLog,
 }
@@ -91,6 +93,7 @@ impl Engine {
             role: BucketRole::Starting,
             started: now,
             progress: now,
+            has_used_disk: false,
             stopping_since: None,
             trouble: TroubleLog::default(),
         })
@@ -125,6 +128,9 @@ impl Engine {
 
     /// Does what is due. Returns when to call it again at the latest; `None` once the role is final.
     pub fn step(&mut self, now: Instant) -> Option<Instant> {
+        if std::mem::take(&mut self.has_used_disk) {
+            self.progress = now;
+        }
         if !self.role.is_final() {
             self.chain.set_time(self.options.clock.now());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
@@ -144,6 +150,7 @@ impl Engine {
     fn handle_events(&mut self, now: Instant) -> Result<(), BucketError> {
         while let Some(event) = self.chain.poll_event() {
             let manifest = self.chain.manifest();
+            self.has_used_disk |= matches!(self.side, Side::Follower(_));
             if matches!(event, Event::Claimed | Event::Appended) {
                 self.tracker.announce(|_| self.tracker.lease().renew(self.options.takeover));
             }

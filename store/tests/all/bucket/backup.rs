@@ -199,6 +199,25 @@ fn an_owner_notices_that_its_objects_were_deleted() {
     });
 }
 
+#[test]
+fn a_restore_of_many_channels_syncs_each_file_and_directory_once() {
+    let bucket = Memory::default();
+    let owner = Owner::start(&sim_disk(1), &bucket.options()).unwrap();
+    let names: Vec<_> = (0..200).map(|at| name(&format!("c{at}"))).collect();
+    for name in &names {
+        append(&owner.store.create_or_open(name, &small(Durability::Sync)).unwrap(), "x");
+    }
+    owner.close();
+    let disk = sim_disk(2);
+    bucket.restore(&disk).unwrap();
+    let entries = |log: &String| 1 + disk.list(&format!("channels/{log}")).unwrap().len() as u64;
+    let needed: u64 = disk.list("channels").unwrap().iter().map(entries).sum();
+    assert!(disk.syncs() < needed + 20, "{} syncs for {needed}", disk.syncs());
+    disk.lose_all();
+    let store = open(&disk);
+    assert!(names.iter().all(|name| texts(&store.open_existing(name).unwrap().unwrap()) == ["x"]));
+}
+
 also_under_windows_rules!(
     a_start_fetches_missing_and_short_files_and_a_damaged_end,
     damage_in_an_old_segment_does_not_spread_and_is_mended,

@@ -6,6 +6,7 @@ use std::sync::mpsc;
 use netchan_proto::Instant;
 use netchan_proto::bucket::{Chain, Change, Extent, FileName, Object, Stage};
 use netchan_store::bucket::{BucketMode, BucketRole};
+use netchan_store::disk::Disk;
 
 use super::*;
 
@@ -97,4 +98,33 @@ fn an_entry_without_an_answer_is_sent_again_and_the_first_outcome_counts() {
             assert_eq!((owner.stage(), owner.manifest().number, owner.is_busy()), (Stage::Idle, 2, false));
         }
     }
+}
+
+// NC-BKT-045
+#[test]
+fn the_time_that_a_disk_takes_is_no_wait_for_the_bucket() {
+    let (_, bucket, _) = backed_up(30);
+    let (disk, options) = (SimDisk::new(1), bucket.options().mode(BucketMode::Safe));
+    let mut now = Instant(0);
+    // A directory that has the bucket's files, so that it is still starting while it fetches what it has lost.
+    bucket.restore(&disk).unwrap();
+    let log = disk.list("channels").unwrap().remove(0);
+    disk.overwrite(&format!("channels/{log}/00000000000000000000.log"), Vec::new());
+    let (replica, mut engine) =
+        Replica::simulate(Arc::new(disk.clone()), &options, [2; 16], Box::new(|| ()), now).unwrap();
+    let mut slow_steps = 0;
+    while replica.role() == BucketRole::Starting {
+        let syncs = disk.syncs();
+        engine.step(now);
+        let is_slow = disk.syncs() > syncs;
+        slow_steps += u32::from(is_slow);
+        now = now.plus(if is_slow { Duration::from_secs(100) } else { STEP });
+        // One failure after such a step is no reason to give up either.
+        bucket.set_away(is_slow);
+        while let Some((id, request)) = engine.poll_request(now) {
+            engine.handle_reply(id, ask(&bucket, request), now);
+        }
+    }
+    assert_eq!(replica.role(), BucketRole::Owner, "{:?}", replica.status());
+    assert!(slow_steps >= 2);
 }
