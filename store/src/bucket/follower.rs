@@ -227,6 +227,9 @@ impl Follower {
                         "the bucket changes from safe mode to backup mode: no follower will take over"
                     );
                 }
+                for object in chain.passed_over() {
+                    tracing::warn!(%object, "a checkpoint of the bucket is damaged; nothing is lost");
+                }
                 let is_whole =
                     manifest.takeover.is_some() || manifest.changed == 0 && !self.has_channels()?;
                 chain.claim(
@@ -253,6 +256,7 @@ impl Follower {
                     // The bucket would take the result for a directory that has lost files, and put them back.
                     return Link::remove(&*self.disk).map(|()| true).map_err(disk_error);
                 }
+                self.restored.damaged = chain.passed_over().map(|object| object.to_string()).collect();
                 let standing = if link.standing == Standing::Copy {
                     Standing::Restored(manifest.number)
                 } else {

@@ -24,7 +24,7 @@ pub struct Restored {
     pub status: BucketStatus,
     /// The time of that entry, if the restore had an option and the bucket keeps a history.
     pub uploaded_at: Option<Timestamp>,
-    /// The names of the missing and damaged objects that a salvage has met.
+    /// The names of the missing and damaged objects that it has met. Without a salvage they are checkpoints, which cost no record.
     pub damaged: Vec<String>,
     /// The records that a salvage has not brought back, by channel and offset.
     pub lost: Vec<LostRecords>,

@@ -151,7 +151,7 @@ impl Upload {
         if chain.stage() == Stage::Idle {
             let stored = self.storing.first().copied().unwrap_or(u64::MAX);
             let ready = self.drafts.iter().take_while(|draft| draft.objects_end <= stored).count();
-            if ready > 0 || self.heartbeat(chain).is_some_and(|due| due <= now) {
+            if ready > 0 || chain.needs_entry() || self.heartbeat(chain).is_some_and(|due| due <= now) {
                 self.append(ready, Bytes::new(), chain, now);
             }
         }

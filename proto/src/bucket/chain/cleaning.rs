@@ -1,6 +1,7 @@
 //! The owner's clean-up: writes a checkpoint, and deletes the garbage of an earlier one.
 //!
-//! That is the previous checkpoint, so that readers of older ones can finish. With a history it is the newest one from before that.
+//! That is the one before the newest stored checkpoint. Readers of older ones can thus finish, and the bucket survives damage to
+//! either of the two. With a history it is the newest one from before the history.
 
 use std::collections::BTreeSet;
 
@@ -34,42 +35,61 @@ pub(super) enum Cleaning {
 
 #[derive(Debug, Default)]
 pub(super) struct Cleaner {
-    /// The newest checkpoint that this node knows of, and its garbage once it is stored.
-    pub(super) checkpoint: u64,
-    pub(super) garbage: Option<Garbage>,
+    /// The newest checkpoint that this node knows of. It may still be on its way.
+    checkpoint: u64,
+    /// The garbage of the newest stored checkpoint, which stays until another one is stored.
+    newest: Option<Garbage>,
+    /// The garbage of the checkpoint before that.
+    garbage: Option<Garbage>,
+    /// This node has changed or moved files since `checkpoint`, or has claimed.
+    pub(super) has_changes: bool,
+    /// Such changes led to `checkpoint`, so it has garbage that is worth another one.
+    needs_successor: bool,
     /// The garbage that is being deleted, or was deleted last.
     deleting: Garbage,
     /// An object that the last clean-up did not find.
     pub(super) missing: Option<Object>,
 }
 
+impl Cleaner {
+    /// Begins anew with a checkpoint that was read.
+    pub(super) fn begin_at(&mut self, checkpoint: &Manifest) {
+        self.checkpoint = checkpoint.number;
+        self.newest = Some(Garbage::before(checkpoint));
+    }
+}
+
 impl Chain {
+    /// True if the owner should append an entry even without changes. The next checkpoint needs one, and without that checkpoint
+    /// deleted records would stay in an idle bucket for ever.
+    #[must_use]
+    pub fn needs_entry(&self) -> bool {
+        self.cleaner.needs_successor && self.entries_since_checkpoint() == 0
+    }
+
     /// The number of entries after the newest checkpoint.
     #[must_use]
     pub fn entries_since_checkpoint(&self) -> u64 {
         self.manifest.number - self.cleaner.checkpoint
     }
 
-    /// Deletes what earlier checkpoints have made garbage, and writes the next one. Only the owner does so.
+    /// Writes a checkpoint if there are new entries, and then deletes what earlier ones have made garbage. Only the owner does so.
     pub fn clean_up(&mut self, now: Instant) {
-        let is_writing = |purpose: &Purpose| matches!(purpose, Purpose::Clean(Cleaning::WriteCheckpoint(_)));
-        if !self
-            .requests
-            .has(|purpose| matches!(purpose, Purpose::Clean(_) | Purpose::Date(..)) && !is_writing(purpose))
-        {
-            self.find_garbage(now);
+        if self.entries_since_checkpoint() == 0 {
+            return self.find_garbage(now);
         }
-        if self.entries_since_checkpoint() > 0 {
-            self.cleaner.checkpoint = self.manifest.number;
-            let (name, bytes) =
-                (Object::Checkpoint(self.manifest.number).to_string(), self.manifest.encode());
-            self.requests.cancel(is_writing);
-            let purpose = Purpose::Clean(Cleaning::WriteCheckpoint(Garbage::before(&self.manifest)));
-            self.requests.add(purpose, Request::Create { name, bytes }, now);
-        }
+        self.cleaner.checkpoint = self.manifest.number;
+        self.cleaner.needs_successor = std::mem::take(&mut self.cleaner.has_changes);
+        self.requests.cancel(|purpose| matches!(purpose, Purpose::Clean(Cleaning::WriteCheckpoint(_))));
+        let purpose = Purpose::Clean(Cleaning::WriteCheckpoint(Garbage::before(&self.manifest)));
+        let name = Object::Checkpoint(self.manifest.number).to_string();
+        self.requests.add(purpose, Request::Create { name, bytes: self.manifest.encode() }, now);
     }
 
     fn find_garbage(&mut self, now: Instant) {
+        if self.requests.has(|purpose| matches!(purpose, Purpose::Clean(_) | Purpose::Date(..))) {
+            return;
+        }
         let Some(stamp) = self.stamp else {
             return self
                 .cleaner
@@ -117,9 +137,11 @@ impl Chain {
     ) -> Result<(), BucketError> {
         let cleaner = &mut self.cleaner;
         match cleaning {
-            Cleaning::WriteCheckpoint(garbage) => {
-                cleaner.garbage = (outcome == Reply::Done).then_some(garbage)
+            Cleaning::WriteCheckpoint(garbage) if outcome == Reply::Done => {
+                cleaner.garbage = cleaner.newest.replace(garbage);
+                self.find_garbage(now);
             }
+            Cleaning::WriteCheckpoint(_) => {}
             Cleaning::ListHistory { start, last } => {
                 let uncleaned = cleaner.deleting.checkpoint + 1..=last;
                 self.search(

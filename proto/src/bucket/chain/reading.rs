@@ -3,13 +3,12 @@
 //! A follower asks for entries that may not exist yet, and for more of them while it finds some. It thus keeps up with a busy owner from afar. Such an
 //! entry may have been created by the time that it is found absent, but then a claim finds its number taken.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::{Chain, Event, Purpose, Stage, bytes, entry_with_hash, newest, numbers};
-use crate::bucket::cleanup::Garbage;
 use crate::bucket::history::{Search, Stamp};
 use crate::bucket::{BucketError, Change, Entry, EntryKind, Manifest, Object, Reply, Request};
 use crate::types::{Instant, Timestamp};
@@ -26,7 +25,7 @@ const STAMP_TRIES: u64 = 8;
 pub struct Wanted {
     /// That of this time, or else the newest.
     pub at: Option<Timestamp>,
-    /// It passes over damaged checkpoints, and ends before a damaged entry.
+    /// It ends before a damaged entry.
     pub salvages: bool,
 }
 
@@ -64,8 +63,9 @@ pub(super) struct Reader {
     /// Since when the owner has been silent, and whether an outage of the bucket has moved that time.
     silent_since: Instant,
     is_excused: bool,
-    /// The checkpoints that a salvage does without, and the entry before which it has ended.
-    passed_over: BTreeSet<u64>,
+    /// The damaged checkpoints, each with its error. An earlier one and the entries since have the same files.
+    passed_over: BTreeMap<u64, BucketError>,
+    /// The entry before which a salvage has ended.
     cut_off_at: Option<Object>,
 }
 
@@ -139,9 +139,9 @@ impl Chain {
         self.reader.cut_off_at
     }
 
-    /// The damaged checkpoints that a salvage has done without.
+    /// The damaged checkpoints that it has done without.
     pub fn passed_over(&self) -> impl Iterator<Item = Object> {
-        self.reader.passed_over.iter().copied().map(Object::Checkpoint)
+        self.reader.passed_over.keys().copied().map(Object::Checkpoint)
     }
 
     pub(super) fn handle_read(
@@ -152,7 +152,7 @@ impl Chain {
     ) -> Result<(), BucketError> {
         match reading {
             Reading::Checkpoints(suspected) => {
-                let usable = numbers(&outcome).filter(|number| !self.reader.passed_over.contains(number));
+                let usable = numbers(&outcome).filter(|number| !self.reader.passed_over.contains_key(number));
                 let usable: Vec<u64> = usable.collect();
                 let checkpoint = usable.iter().copied().max().unwrap_or(0);
                 match (suspected, self.reader.at()) {
@@ -170,20 +170,24 @@ impl Chain {
                         self.reader.cut_off_at = Some(next);
                         self.catch_up(now);
                     }
-                    (Some(error), _) => return Err(error),
+                    (Some(error), _) => {
+                        // The entries before a checkpoint may be deleted, so the fault is with that.
+                        let needed = self.reader.passed_over.range(self.manifest.number + 1..).next_back();
+                        return Err(needed.map_or(error, |(_, damage)| damage.clone()));
+                    }
                 }
             }
             Reading::Entries { checkpoint } => {
-                self.reader.listed = self.reader.passed_over.iter().copied().fold(newest(&outcome), u64::max);
+                self.reader.listed = self.reader.passed_over.keys().copied().fold(newest(&outcome), u64::max);
                 self.begin_at(checkpoint, now);
             }
             Reading::Checkpoint(number) => match bytes(outcome).map(|bytes| decode(number, &bytes)) {
                 Some(Ok(manifest)) => self.load(manifest, now),
-                Some(Err(error)) if !self.reader.salvages() => return Err(error),
-                damaged => {
-                    self.reader.passed_over.extend(damaged.map(|_| number));
+                Some(Err(error)) => {
+                    self.reader.passed_over.insert(number, error);
                     self.list_checkpoints(None, now);
                 }
+                None => self.list_checkpoints(None, now),
             },
             Reading::Stamp(number) => {
                 let entry = match number == self.manifest.number {
@@ -251,8 +255,7 @@ impl Chain {
     }
 
     fn load(&mut self, checkpoint: Manifest, now: Instant) {
-        (self.cleaner.checkpoint, self.cleaner.garbage) =
-            (checkpoint.number, Some(Garbage::before(&checkpoint)));
+        self.cleaner.begin_at(&checkpoint);
         (self.reader.silent_since, self.reader.is_excused) = (now, false);
         self.read_stamp(checkpoint.number, now);
         self.manifest = checkpoint;

@@ -128,3 +128,51 @@ fn the_time_that_a_disk_takes_is_no_wait_for_the_bucket() {
     assert_eq!(replica.role(), BucketRole::Owner, "{:?}", replica.status());
     assert!(slow_steps >= 2);
 }
+
+// NC-BKT-032 NC-BKT-033
+#[test]
+fn an_idle_bucket_loses_deleted_records_and_survives_damage_to_either_checkpoint() {
+    let (disk, bucket, _) = backed_up(20);
+    let mut now = Instant(0);
+    let (replica, mut engine) =
+        Replica::simulate(Arc::new(disk), &bucket.options(), [2; 16], Box::new(|| ()), now).unwrap();
+    let mut run = |minutes: u32| {
+        for _ in 0..minutes * 60 {
+            now = now.plus(Duration::from_secs(1));
+            engine.step(now);
+            while let Some((id, request)) = engine.poll_request(now) {
+                engine.handle_reply(id, ask(&bucket, request), now);
+            }
+        }
+    };
+    let has_secret = || bucket.objects().values().any(|bytes| bytes.windows(6).any(|part| part == b"secret"));
+    run(1);
+    let store = replica.open_store(StoreOptions::default()).unwrap();
+    let log = store.create_or_open(&name("b"), &small(Durability::Sync)).unwrap();
+    append(&log, "secret");
+    log.sync().unwrap();
+    run(11);
+    assert!(has_secret());
+    store.delete(&name("b")).unwrap();
+    run(21);
+    assert!(!has_secret());
+    run(30);
+    let requests = replica.status().requests;
+    run(60);
+    assert_eq!(replica.status().requests, requests);
+
+    let objects = bucket.objects().clone();
+    let checkpoints: Vec<_> = objects.keys().filter(|name| name.starts_with("checkpoint")).collect();
+    assert_eq!(checkpoints.len(), 2);
+    for (checkpoint, is_needed) in checkpoints.into_iter().zip([false, true]) {
+        let damaged = Memory { objects: Arc::new(Mutex::new(objects.clone())), ..Memory::default() };
+        damaged.objects().insert(checkpoint.clone(), "damaged".into());
+        let (disk, restored) = damaged.restore_with(|restore| restore).unwrap();
+        assert_eq!((restored.damaged.contains(checkpoint), restored.is_whole()), (is_needed, true));
+        Owner::start(&disk, &damaged.options()).unwrap().close();
+        assert_eq!(stored(&damaged.restored()), records(0..20));
+        damaged.objects().clone_from(&objects);
+        damaged.objects().remove(checkpoint);
+        assert_eq!(stored(&damaged.restored()), records(0..20));
+    }
+}

@@ -96,5 +96,11 @@ fn a_restore_is_whole_or_names_the_object_that_is_damaged() {
         }
         assert_eq!(stored(&disk), records(8..12), "{object}");
     }
-    assert_eq!(named.len(), 3, "{named:?}");
+    assert_eq!(named, ["data", "jour"].into());
+
+    sample.objects().retain(|name, _| name != "checkpoint/00000000000000000004");
+    let only = "checkpoint/00000000000000000007";
+    sample.objects().insert(only.to_owned(), "damaged".into());
+    let error = refusal(sample.restore(&SimDisk::new(1)));
+    assert!(matches!(&error, BucketError::Damaged { object, .. } if object == only), "{error}");
 }

@@ -85,7 +85,8 @@ fn whichever_object_is_deleted_or_damaged_no_record_is_wrong_and_each_loss_is_re
             bucket.objects().extend(damaged.map(|bytes| (object.clone(), bytes)));
             let (disk, restored) = bucket.restore_with(Restore::salvage).unwrap();
             lost += check(&disk, &restored);
-            assert_eq!(bucket.restore(&SimDisk::new(2)).is_ok(), restored.damaged.is_empty());
+            let is_harmless = restored.damaged.iter().all(|name| name.starts_with("checkpoint"));
+            assert_eq!(bucket.restore(&SimDisk::new(2)).is_ok(), is_harmless);
             if !restored.is_whole() {
                 assert_eq!(restored.damaged, std::slice::from_ref(object));
                 lossy += 1;
