@@ -19,7 +19,7 @@ pub(crate) struct Bucket {
     /// Keys, region and endpoint come from the AWS_ variables. See docs/bucket.md.
     #[arg(long, value_name = "URL", env = "NETCHAN_BUCKET", conflicts_with = "stdio")]
     bucket: Option<String>,
-    /// Choose whether acknowledgements wait for the bucket [default: backup]
+    /// Choose whether acknowledgements wait for the bucket [default: as before, at first backup]
     #[arg(
         long,
         value_name = "MODE",
@@ -38,7 +38,7 @@ pub(crate) struct Bucket {
     /// Mean time between uploads, which limits their cost [default: 1s, in safe mode 100ms]
     #[arg(long, value_name = "TIME", value_parser = interval, env = "NETCHAN_BUCKET_INTERVAL", conflicts_with = "stdio", hide_short_help = true)]
     bucket_interval: Option<Duration>,
-    /// In safe mode, how long this node may be silent before a follower takes over: 1s to 1h [default: 5s]
+    /// In safe mode, how long this node may be silent before a follower takes over: 1s to 1h [default: as before, at first 5s]
     #[arg(long, value_name = "TIME", value_parser = takeover, env = "NETCHAN_TAKEOVER_AFTER", conflicts_with = "stdio", hide_short_help = true)]
     takeover_after: Option<Duration>,
 }
@@ -83,12 +83,15 @@ impl Bucket {
             let Some(option) = options.into_iter().flatten().next() else { return Ok(None) };
             bail!("{option} needs --bucket URL");
         };
-        let is_safe = self.bucket_mode == Some(Mode::Safe);
-        if self.takeover_after.is_some() && !is_safe {
+        if self.takeover_after.is_some() && self.bucket_mode != Some(Mode::Safe) {
             bail!("--takeover-after needs --bucket-mode safe: no node takes over from a backup");
         }
-        let mode = if is_safe { BucketMode::Safe } else { BucketMode::Backup };
-        let options = BucketOptions::new(netchan::bucket::open(url)?).mode(mode);
+        let options = BucketOptions::new(netchan::bucket::open(url)?);
+        let options = match self.bucket_mode {
+            Some(Mode::Backup) => options.mode(BucketMode::Backup),
+            Some(Mode::Safe) => options.mode(BucketMode::Safe),
+            None => options,
+        };
         let options = self.bucket_history.into_iter().fold(options, BucketOptions::history);
         let options = self.local_size.into_iter().fold(options, BucketOptions::local_size);
         let options = self.bucket_interval.into_iter().fold(options, BucketOptions::interval);

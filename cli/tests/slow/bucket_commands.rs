@@ -117,6 +117,18 @@ fn a_follower_shows_its_role_and_takes_over() {
 }
 
 #[test]
+fn a_bucket_keeps_its_mode_until_another_one_is_given() {
+    let dir = TestDir::new();
+    for (options, mode) in [(SAFE, "safe"), ("", "safe"), ("--bucket-mode backup", "backup"), ("", "backup")]
+    {
+        let (node, _) = serve(&dir, options, "serving");
+        dir.run_with_stdin("send app", b"1\n").success();
+        assert_eq!(json(&dir, "info app")["bucket"]["mode"], mode, "{options}");
+        stop(node).success();
+    }
+}
+
+#[test]
 fn a_frozen_owner_is_replaced_and_follows() {
     let dir = TestDir::new();
     let options = "--bucket-mode safe --takeover-after 2s";

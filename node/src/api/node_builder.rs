@@ -408,7 +408,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     }
 
     /// Keeps a copy of the [data directory](Self::data_dir) in a bucket: channels, cursors, groups and producers. Takes what
-    /// `netchan::bucket::open` returns, for a backup, or [`BucketOptions`] with it.
+    /// `netchan::bucket::open` returns, or [`BucketOptions`] with it. A bucket keeps its mode, and a new one is a backup.
     ///
     /// In [safe mode](netchan_store::bucket::BucketMode::Safe) one node of a bucket is its owner. The others follow it, and refuse
     /// clients until one of them takes over: see [`Node::wait_until_owner`]. An owner that was replaced becomes a follower; the senders

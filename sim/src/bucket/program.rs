@@ -99,7 +99,6 @@ impl Program {
             }
         }
         let mut options = BucketOptions::new(Arc::clone(&world.objects))
-            .mode(world.mode)
             .clock(Arc::clone(&world.clock) as _)
             .takeover(Duration::from_millis(400))
             .interval(Duration::from_millis(self.random.u64(..100)))
@@ -107,7 +106,10 @@ impl Program {
         if self.random.u8(..3) == 0 {
             options = options.local_size(self.random.u64(..60_000));
         }
-        // A successor inherits the history.
+        // A successor inherits the mode and the history.
+        if self.term == 0 || self.process.is_multiple_of(2) {
+            options = options.mode(world.mode);
+        }
         if self.term == 0 || world.mode == BucketMode::Backup || self.random.bool() {
             options = options.history(world.history);
         }

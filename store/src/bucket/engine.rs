@@ -65,7 +65,7 @@ impl Engine {
         now: Instant,
     ) -> Result<Engine, StoreError> {
         let mut status = BucketStatus::default();
-        (status.url, status.mode) = (options.bucket.url().to_owned(), options.mode);
+        status.url = options.bucket.url().to_owned();
         if status.url.len() > MAX_URL {
             let source = BucketError::Refused(format!("its URL has more than {MAX_URL} bytes"));
             return Err(StoreError::Bucket { url: status.url, source });
@@ -84,10 +84,11 @@ impl Engine {
         chain.set_history(options.history);
         let link = Link::load_durably(&*disk)?;
         let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, selection, link, now);
+        tracker.set_mode(follower.options.mode_in_use());
         Ok(Engine {
             disk,
             tracker,
-            options: options.clone(),
+            options: follower.options.clone(),
             chain,
             side: Side::Follower(Box::new(follower)),
             role: BucketRole::Starting,
@@ -152,11 +153,16 @@ impl Engine {
             let manifest = self.chain.manifest();
             self.has_used_disk |= matches!(self.side, Side::Follower(_));
             if matches!(event, Event::Claimed | Event::Appended) {
-                self.tracker.announce(|_| self.tracker.lease().renew(self.options.takeover));
+                self.tracker.announce(|_| self.tracker.lease().renew(self.options.takeover_time()));
             }
             match (event, &mut self.side) {
                 (Event::Failed(error), _) => return Err(error),
-                (Event::CaughtUp, Side::Follower(follower)) => follower.handle_caught_up(manifest)?,
+                (Event::CaughtUp, Side::Follower(follower)) => {
+                    follower.inherit_mode(manifest)?;
+                    self.options = follower.options.clone();
+                    self.tracker.set_mode(self.options.mode_in_use());
+                    follower.handle_caught_up(manifest)?;
+                }
                 (Event::Fetched(id, reply), Side::Follower(follower)) => {
                     follower.handle_fetched(id, reply.as_deref())?
                 }

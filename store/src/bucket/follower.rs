@@ -33,7 +33,7 @@ pub(super) enum Goal {
 
 pub(super) struct Follower {
     disk: Arc<dyn Disk>,
-    options: BucketOptions,
+    pub(super) options: BucketOptions,
     goal: Goal,
     link: Option<Link>,
     /// Set for a restore whose result is not the bucket's newest state.
@@ -56,12 +56,15 @@ pub(super) struct Follower {
 impl Follower {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
-        options: BucketOptions,
+        mut options: BucketOptions,
         goal: Goal,
         selection: Option<Selection>,
         link: Option<Link>,
         now: Instant,
     ) -> Follower {
+        if matches!(goal, Goal::Serve(_)) {
+            options.inherit(link.as_ref().is_some_and(|link| link.is_safe), None);
+        }
         Follower {
             disk,
             options,
@@ -81,11 +84,31 @@ impl Follower {
 
     /// True if the directory can be served without an answer from the bucket.
     pub(super) fn may_go_ahead(&self) -> bool {
-        let is_whole = |link: &Link| !link.needs_bucket() && link.url == self.options.bucket.url();
+        // A restored directory knows neither the bucket's mode nor whether it may take over.
+        let is_own_backup = |link: &Link| {
+            matches!(link.standing, Standing::Owner(_))
+                && !link.needs_bucket()
+                && link.url == self.options.bucket.url()
+        };
         matches!(self.goal, Goal::Serve(_))
             && !self.options.is_safe()
             && self.download.is_none()
-            && self.link.as_ref().is_some_and(is_whole)
+            && self.link.as_ref().is_some_and(is_own_backup)
+    }
+
+    /// Takes the bucket's mode and takeover time, where the options have none.
+    pub(super) fn inherit_mode(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
+        if !matches!(self.goal, Goal::Serve(_)) {
+            return Ok(());
+        }
+        // Until the bucket has the whole directory, entries state no takeover time, and only the owner's link tells the mode.
+        let is_becoming_safe =
+            self.link.as_ref().is_some_and(|link| link.is_safe && link.is_current(manifest));
+        self.options.inherit(manifest.takeover.is_some() || is_becoming_safe, manifest.takeover);
+        if self.is_in_use && self.options.is_safe() {
+            return Err(BucketError::Refused("it has changed to safe mode; restart the node".to_owned()));
+        }
+        Ok(())
     }
 
     /// Begins a round of the download.
@@ -234,7 +257,7 @@ impl Follower {
                     manifest.takeover.is_some() || manifest.changed == 0 && !self.has_channels()?;
                 chain.claim(
                     link.chain,
-                    (self.options.is_safe() && is_whole).then_some(self.options.takeover),
+                    (self.options.is_safe() && is_whole).then_some(self.options.takeover_time()),
                     now,
                 );
             }
@@ -257,7 +280,8 @@ impl Follower {
                     return Link::remove(&*self.disk).map(|()| true).map_err(disk_error);
                 }
                 self.restored.damaged = chain.passed_over().map(|object| object.to_string()).collect();
-                let standing = if link.standing == Standing::Copy {
+                // An owner's link that is not safe would say that the bucket is a backup.
+                let standing = if link.standing == Standing::Copy || link.is_safe {
                     Standing::Restored(manifest.number)
                 } else {
                     link.standing

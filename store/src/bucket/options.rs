@@ -13,6 +13,7 @@ use crate::{Clock, SystemClock};
 /// The limits of the takeover time. The upper one is also that of the time between entries.
 const MIN_TAKEOVER: Duration = Duration::from_millis(100);
 const MAX_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+const DEFAULT_TAKEOVER: Duration = Duration::from_secs(5);
 
 /// A prefix in an object store that can create an object on the condition that its name is free.
 pub trait Bucket: Send + Sync + fmt::Debug {
@@ -49,10 +50,14 @@ impl<B: Bucket + ?Sized> Bucket for Arc<B> {
 #[must_use]
 pub struct BucketOptions {
     pub(super) bucket: Arc<dyn Bucket>,
-    pub(super) mode: BucketMode,
+    /// The mode and the takeover time that were asked for.
+    mode: Option<BucketMode>,
+    takeover: Option<Duration>,
+    /// Those that the bucket has, which hold otherwise.
+    kept_mode: BucketMode,
+    kept_takeover: Option<Duration>,
     pub(super) local_size: Option<u64>,
     interval: Option<Duration>,
-    pub(super) takeover: Duration,
     pub(super) history: Option<Duration>,
     #[debug(skip)]
     pub(super) clock: Arc<dyn Clock>,
@@ -63,14 +68,16 @@ pub struct BucketOptions {
 }
 
 impl BucketOptions {
-    /// Uses `bucket` in backup mode, with all records on the disk too.
+    /// Uses `bucket` in the mode that it has, with all records on the disk too. A new bucket is a backup.
     pub fn new(bucket: impl Bucket + 'static) -> BucketOptions {
         BucketOptions {
             bucket: Arc::new(bucket),
-            mode: BucketMode::Backup,
+            mode: None,
+            takeover: None,
+            kept_mode: BucketMode::Backup,
+            kept_takeover: None,
             local_size: None,
             interval: None,
-            takeover: Duration::from_secs(5),
             history: None,
             clock: Arc::new(SystemClock),
             extent_len: MAX_EXTENT,
@@ -78,9 +85,10 @@ impl BucketOptions {
         }
     }
 
-    /// Sets whether acknowledgements wait for the bucket, so that another node can take over.
+    /// Sets whether acknowledgements wait for the bucket, so that another node can take over. The mode stays with the bucket
+    /// until an owner sets another one.
     pub fn mode(mut self, mode: BucketMode) -> BucketOptions {
-        self.mode = mode;
+        self.mode = Some(mode);
         self
     }
 
@@ -98,9 +106,10 @@ impl BucketOptions {
         self
     }
 
-    /// The time that this node may be silent in safe mode before a follower takes over, from 100 ms to a day. Default: 5 s.
+    /// The time that this node may be silent in safe mode before a follower takes over, from 100 ms to a day. By default
+    /// it is that of the bucket's previous owner, and at first 5 s.
     pub fn takeover(mut self, time: Duration) -> BucketOptions {
-        self.takeover = time.clamp(MIN_TAKEOVER, MAX_TIME);
+        self.takeover = Some(time);
         self
     }
 
@@ -123,8 +132,22 @@ impl BucketOptions {
         BucketOptions { extent_len: extent_len.clamp(1, MAX_EXTENT), checkpoint_entries, ..self }
     }
 
+    /// Notes what is known of the bucket's own settings.
+    pub(super) fn inherit(&mut self, is_safe: bool, takeover: Option<Duration>) {
+        self.kept_mode = if is_safe { BucketMode::Safe } else { BucketMode::Backup };
+        self.kept_takeover = takeover;
+    }
+
+    pub(super) fn mode_in_use(&self) -> BucketMode {
+        self.mode.unwrap_or(self.kept_mode)
+    }
+
     pub(super) fn is_safe(&self) -> bool {
-        self.mode == BucketMode::Safe
+        self.mode_in_use() == BucketMode::Safe
+    }
+
+    pub(super) fn takeover_time(&self) -> Duration {
+        self.takeover.or(self.kept_takeover).unwrap_or(DEFAULT_TAKEOVER).clamp(MIN_TAKEOVER, MAX_TIME)
     }
 
     pub(super) fn entry_interval(&self) -> Duration {

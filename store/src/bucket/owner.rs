@@ -109,7 +109,7 @@ impl Owner {
 
     /// True if a follower may have taken over.
     pub(super) fn is_cut_off(&self, chain: &Chain, now: Instant) -> bool {
-        self.options.is_safe() && now.since(chain.since()) >= self.options.takeover
+        self.options.is_safe() && now.since(chain.since()) >= self.options.takeover_time()
     }
 
     pub(super) fn describe(&self, status: &mut BucketStatus, now: Instant) {

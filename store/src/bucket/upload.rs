@@ -141,7 +141,7 @@ impl Upload {
         match (&self.trouble, self.unreadable_since) {
             // Nothing can be acknowledged here any more, but by a follower.
             (Some(error), Some(since))
-                if self.options.is_safe() && now.since(since) >= self.options.takeover =>
+                if self.options.is_safe() && now.since(since) >= self.options.takeover_time() =>
             {
                 return Err(error.clone());
             }
@@ -164,7 +164,7 @@ impl Upload {
     }
 
     fn heartbeat(&self, chain: &Chain) -> Option<Instant> {
-        self.options.is_safe().then(|| chain.since().plus(self.options.takeover / HEARTBEATS))
+        self.options.is_safe().then(|| chain.since().plus(self.options.takeover_time() / HEARTBEATS))
     }
 
     /// The time when the interval allows the next cut.
@@ -348,7 +348,7 @@ impl Upload {
         chain.append(
             changes,
             data,
-            (self.options.is_safe() && is_whole).then_some(self.options.takeover),
+            (self.options.is_safe() && is_whole).then_some(self.options.takeover_time()),
             now,
         );
         self.appending = count;

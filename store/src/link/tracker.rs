@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -128,7 +129,8 @@ pub(crate) struct Tracker {
     changed: Condvar,
     /// Its lock is taken after that of `tracked`.
     lease: Mutex<Lease>,
-    pub(crate) is_safe: bool,
+    /// The mode of the status, for commits, which should not take the lock. It is settled before a store is opened.
+    is_safe: AtomicBool,
     pub(crate) local_size: Option<u64>,
     /// Wakes the thread of the bucket.
     pub(crate) wake: Hook,
@@ -145,7 +147,7 @@ impl Tracker {
         pump: Option<Hook>,
         clock: Arc<dyn Clock>,
     ) -> Tracker {
-        let is_safe = status.mode == BucketMode::Safe;
+        let is_safe = AtomicBool::new(status.mode == BucketMode::Safe);
         let tracked = Mutex::new(Tracked { status, lock: Some(lock), ..Tracked::default() });
         let lease = Mutex::new(Lease::new(clock));
         Tracker { tracked, changed: Condvar::new(), lease, is_safe, local_size, wake, pump }
@@ -156,6 +158,16 @@ impl Tracker {
         self.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn set_mode(&self, mode: BucketMode) {
+        let mut tracked = self.lock();
+        tracked.status.mode = mode;
+        self.is_safe.store(mode == BucketMode::Safe, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_safe(&self) -> bool {
+        self.is_safe.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn lease(&self) -> MutexGuard<'_, Lease> {
         self.lease.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -163,7 +175,7 @@ impl Tracker {
     /// Returns true if no other node can have acknowledged a record by now.
     pub(crate) fn is_sole_owner(&self) -> bool {
         let lease = self.lease();
-        !self.is_safe || lease.covers(lease.now())
+        !self.is_safe() || lease.covers(lease.now())
     }
 
     /// Blocks until it is known that no other node had taken over at the time of the call. Returns false if the role ends first.
@@ -171,7 +183,7 @@ impl Tracker {
         // The next entry that is sent covers this time, however slow the bucket is.
         let asked_at = self.lease().now();
         self.wait_until(|tracked| match tracked.status.role {
-            _ if !self.is_safe || self.lease().covers(asked_at) => Some(true),
+            _ if !self.is_safe() || self.lease().covers(asked_at) => Some(true),
             BucketRole::Owner => None,
             _ => Some(false),
         })
@@ -228,7 +240,7 @@ impl Tracker {
 
     /// True if a change counts as durable; `None` while that is open.
     fn outcome(&self, tracked: &Tracked, ticket: Ticket) -> Option<Result<(), StoreError>> {
-        let counts = !self.is_safe || !tracked.is_recovered || ticket <= tracked.confirmed;
+        let counts = !self.is_safe() || !tracked.is_recovered || ticket <= tracked.confirmed;
         if counts { Some(Ok(())) } else { tracked.failure().map(Err) }
     }
 

@@ -20,7 +20,7 @@ use crate::sync::locked;
 impl Env {
     /// True if "durable" means that the bucket has it.
     pub(super) fn is_safe(&self) -> bool {
-        self.tracker.as_ref().is_some_and(|tracker| tracker.is_safe)
+        self.tracker.as_ref().is_some_and(|tracker| tracker.is_safe())
     }
 
     /// The bytes of segments that the disk keeps, if older ones are evicted.

@@ -30,7 +30,7 @@ fn run(disk: &SimDisk, options: BucketOptions, hour: i64, work: impl FnOnce(&Sto
     owner.close();
 }
 
-fn last_entry(bucket: &Memory) -> Entry {
+pub(super) fn last_entry(bucket: &Memory) -> Entry {
     Entry::decode(bucket.objects().iter().rfind(|(name, _)| name.starts_with("journal")).unwrap().1).unwrap()
 }
 

@@ -109,6 +109,67 @@ fn nobody_takes_a_backup_over_until_its_owner_has_changed_to_safe_mode() {
     assert_eq!(texts(&send(&follower.open_store(StoreOptions::default()).unwrap(), 0..0)), records(0..20));
 }
 
+// NC-BKT-028
+#[test]
+fn a_bucket_keeps_its_mode_and_its_takeover_time_until_others_are_given() {
+    let (disk, bucket, _) = backed_up(1);
+    let run = |disk: &SimDisk, options: &BucketOptions| {
+        let owner = Owner::start(disk, options).unwrap();
+        let mode = owner.replica.status().mode;
+        owner.close();
+        (mode, super::history::last_entry(&bucket).takeover)
+    };
+    assert_eq!(run(&disk, &bucket.options()), (BucketMode::Backup, None));
+    assert_eq!(run(&disk, &safe(&bucket, HOUR)), (BucketMode::Safe, Some(HOUR)));
+    for disk in [&disk, &sim_disk(2), &bucket.restored()] {
+        assert_eq!(run(disk, &bucket.options()), (BucketMode::Safe, Some(HOUR)));
+    }
+    let disk = bucket.restored();
+    assert_eq!(run(&disk, &bucket.options().mode(BucketMode::Backup)), (BucketMode::Backup, None));
+    assert_eq!(run(&disk, &bucket.options()), (BucketMode::Backup, None));
+}
+
+// NC-BKT-028
+#[test]
+fn a_node_that_is_given_no_mode_acknowledges_nothing_that_a_safe_bucket_lacks() {
+    let (disk, bucket) = (sim_disk(1), Memory::default());
+    Owner::start(&disk, &safe(&bucket, HOUR)).unwrap().close();
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    let log = send(&owner.store, 0..2);
+    bucket.set_away(true);
+    append(&log, "x");
+    until(|| log.written() == Offset(3));
+    assert_eq!((log.durable(), stored(&bucket.restored())), (Offset(2), records(0..2)));
+    bucket.set_away(false);
+    owner.close();
+
+    // Nor does it start as a backup while it cannot ask the bucket, also after a restore.
+    let own = disk.fork(2);
+    bucket.restore(&own).unwrap();
+    for disk in [disk, own, bucket.restored()] {
+        let mut now = netchan_proto::Instant(0);
+        let (replica, mut engine) =
+            Replica::simulate(Arc::new(disk), &bucket.options(), [2; 16], Box::new(|| ()), now).unwrap();
+        while let Some(next) = engine.step(now) {
+            assert_eq!(replica.role(), BucketRole::Starting);
+            while engine.poll_request(now).is_some() {}
+            now = next;
+        }
+        assert_eq!(replica.role(), BucketRole::Failed);
+    }
+}
+
+// NC-BKT-028
+#[test]
+fn a_change_to_safe_mode_outlasts_a_stop_before_the_first_upload() {
+    let (disk, bucket, _) = backed_up(2);
+    let replica = Replica::start(Arc::new(disk.clone()), &safe(&bucket, HOUR)).unwrap();
+    until(|| replica.role() == BucketRole::Owner);
+    replica.close().unwrap();
+    assert_eq!(super::history::last_entry(&bucket).takeover, None);
+    assert_eq!(Owner::start(&disk, &bucket.options()).unwrap().replica.status().mode, BucketMode::Safe);
+}
+
 #[test]
 fn an_owner_that_cannot_read_its_records_leaves_the_bucket_to_a_follower() {
     let (disk, bucket) = (sim_disk(1), Memory::default());
