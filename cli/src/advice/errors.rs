@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use netchan::{Error, ErrorCause, ErrorKind, host_without_port, missing_port};
+use netchan::{BucketError, Error, ErrorCause, ErrorKind, host_without_port, missing_port};
 
 use super::protection::with_set_command;
 use crate::terminal::events::{with_node, with_tls_option};
@@ -35,6 +35,10 @@ impl std::error::Error for WithOutcome {}
 /// Adds what the command had done before `error`, which still gets its hint.
 pub(crate) fn with_outcome(error: anyhow::Error, outcome: impl Into<String>) -> anyhow::Error {
     WithOutcome { error, outcome: outcome.into() }.into()
+}
+
+fn is_backup_in_use(error: &Error) -> bool {
+    std::error::Error::source(error).and_then(|source| source.downcast_ref()) == Some(&BucketError::InUse)
 }
 
 /// The error in one line, with a hint if there is one. `target` is the channel or node that the user named, and
@@ -99,6 +103,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         }
         (ErrorKind::Content, _) if error.why() == Some(ErrorCause::NotEncoded) => {
             format!("{text}; send encoded bytes with --whole")
+        }
+        (ErrorKind::Bucket, _) if is_backup_in_use(error) => {
+            format!(
+                "{text}: netchan restore --take-over. In a drill, serve without --bucket, or with --config none"
+            )
         }
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
         (ErrorKind::Damaged, _) if error.why() == Some(ErrorCause::DamagedObject) => {

@@ -102,6 +102,7 @@ impl Bucket {
 const RESTORE_HELP: &str = "\
 Examples:
   netchan restore file://$PWD/backup --data-dir restored
+  netchan restore file://$PWD/backup --data-dir successor --take-over
   netchan restore file://$PWD/backup --data-dir earlier --at 1s --channel 'logs/*'
   netchan restore file://$PWD/backup --data-dir rest --salvage
   netchan restore file://$PWD/backup --data-dir small --newest
@@ -120,6 +121,11 @@ pub(crate) struct Restore {
     /// The bucket: s3://BUCKET/PREFIX or file:///PATH
     #[arg(value_name = "URL")]
     pub(crate) url: String,
+    /// Let the directory continue the backup although its node has not stopped, as when the machine is lost
+    ///
+    /// If that node still runs, its backup ends once this directory is served with the bucket.
+    #[arg(long, conflicts_with_all = ["at", "channels", "salvage"])]
+    pub(crate) take_over: bool,
     /// Leave old records in the bucket, where `serve --bucket` reads them
     #[arg(long, conflicts_with_all = ["at", "channels", "salvage"])]
     pub(crate) newest: bool,

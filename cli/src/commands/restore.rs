@@ -9,7 +9,6 @@ use netchan::bucket::{LostRecords, Restore, Restored};
 use netchan::{BucketError, BucketStatus};
 use netchan_formats::time;
 use netchan_store::StoreError;
-use netchan_store::bucket::restore_newest;
 use netchan_store::disk::RealDisk;
 use serde_json::json;
 
@@ -36,16 +35,13 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
         );
     }
     let disk = Arc::new(RealDisk::new(&dir).with_context(|| format!("cannot create {}", dir.display()))?);
-    let mut restored = Restored::default();
-    let fetched = if args.newest {
-        restore_newest(disk, Arc::new(bucket), &mut progress(status)).map(|status| restored.status = status)
-    } else {
-        let restore = at.into_iter().fold(Restore::new(bucket), Restore::at);
-        let restore = args.channels.iter().cloned().fold(restore, Restore::channels);
-        let restore = if args.salvage { restore.salvage() } else { restore };
-        restore.onto(disk, &mut progress(status)).map(|result| restored = result)
-    };
-    fetched.map_err(|error| not_restored(error, &dir, args))?;
+    let restore = at.into_iter().fold(Restore::new(bucket), Restore::at);
+    let restore = args.channels.iter().cloned().fold(restore, Restore::channels);
+    let restore = if args.salvage { restore.salvage() } else { restore };
+    let restore = if args.newest { restore.newest() } else { restore };
+    let restore = if args.take_over { restore.take_over() } else { restore };
+    let restored =
+        restore.onto(disk, &mut progress(status)).map_err(|error| not_restored(error, &dir, args))?;
 
     let BucketStatus { url, entry, fetched_bytes, .. } = &restored.status;
     let dir = dir.display().to_string();
@@ -62,7 +58,7 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
     }
     report_lifted_expiry(&restored, &dir, status);
     if args.newest {
-        status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
+        status.tell("this directory can only be served with the bucket");
     } else if is_selective(args) {
         status.tell("this directory does not belong to the bucket: copy channels from it, or serve it with a new prefix");
     }

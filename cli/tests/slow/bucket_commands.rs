@@ -86,6 +86,27 @@ fn a_restore_brings_back_channels_cursors_groups_and_producers() {
 }
 
 #[test]
+fn a_drill_leaves_the_backup_alone_and_the_refusal_names_the_way_to_take_it_over() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send app --listen none", b"1\n").success();
+    stop(serve(&dir, "", "serving").0).success();
+    let (node, _) = serve(&dir, "", "serving");
+    wait_until("the upload", || (json(&dir, "info app")["bucket"]["lag_bytes"] == 0).then_some(()));
+    let restore = format!("restore {} --data-dir b", url(&dir));
+    dir.run(&restore).success();
+    let serve_restored = format!("serve --listen none --data-dir b --bucket {}", url(&dir));
+    assert_fails(&dir, &serve_restored, 1, "netchan restore --take-over");
+
+    node.kill();
+    dir.run(&format!("{restore} --take-over")).success();
+    let (node, _) = serve(&dir, "--data-dir b", "serving");
+    dir.run_with_stdin("send app --data-dir b", b"2\n").success();
+    stop(node).success();
+    dir.run(&format!("restore {} --data-dir c", url(&dir))).success();
+    assert_eq!(dir.run(&format!("{ALL} --data-dir c")).success().lines(), ["1", "2"]);
+}
+
+#[test]
 fn a_follower_shows_its_role_and_takes_over() {
     let dir = TestDir::new();
     let (owner, _) = serve(&dir, SAFE, "serving");

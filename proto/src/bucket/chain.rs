@@ -218,7 +218,7 @@ impl Chain {
         self.create(Entry { changes, data, ..self.next(EntryKind::Changes, takeover) }, now);
     }
 
-    /// Appends the last entry, when it is idle: a follower may take over at once.
+    /// Appends the last entry, when it is idle: a follower or a restored directory may take over at once.
     pub fn release(&mut self, now: Instant) {
         debug_assert_eq!(self.stage, Stage::Idle);
         self.enter(Stage::Appending, now);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::bucket::{BucketError, BucketStatus, Chain, Manifest, RequestId, Stage};
+use netchan_proto::bucket::{BucketError, BucketStatus, Chain, EntryKind, Manifest, RequestId, Stage};
 use netchan_proto::{Instant, LogId};
 
 use super::download::{Closed, Comparison, Download, Round};
@@ -25,7 +25,7 @@ const SLOW_READ: Duration = Duration::from_secs(2);
 pub(super) enum Goal {
     /// To become the owner, with this random identity.
     Serve([u8; 16]),
-    /// To be used without the bucket.
+    /// To be used without the bucket, or to continue it.
     Restore,
     /// To be rid of damage.
     Mend,
@@ -121,6 +121,9 @@ impl Follower {
             (_, Goal::Serve(_)) if !link.is_mending => Comparison::Quick,
             _ => Comparison::Full,
         };
+        if matches!(self.goal, Goal::Serve(_)) && would_end_backup(&link, manifest) {
+            return Err(BucketError::InUse);
+        }
         self.is_waiting |= comparison == Comparison::Copy && self.options.is_safe();
         let closed = match (comparison, self.goal) {
             _ if !self.evicts() => Closed::All,
@@ -289,6 +292,7 @@ impl Follower {
                 return self
                     .save(Link {
                         evicts: self.evicts(),
+                        takes_over: self.options.takes_over,
                         ..Link::new(self.options.bucket.url(), link.chain, standing)
                     })
                     .map(|()| true);
@@ -327,4 +331,10 @@ impl Follower {
             status.error.get_or_insert_with(|| what.to_owned());
         }
     }
+}
+
+/// True if a claim of this directory might end the backup of a running node. An idle one sends nothing, so silence says nothing.
+fn would_end_backup(link: &Link, manifest: &Manifest) -> bool {
+    let may_be_running = manifest.takeover.is_none() && manifest.kind != EntryKind::Release;
+    may_be_running && matches!(link.standing, Standing::Restored(_)) && !link.takes_over
 }

@@ -37,7 +37,7 @@ mod upload;
 pub use engine::Engine;
 pub use netchan_proto::bucket::{BucketError, BucketMode, BucketRole, BucketStatus, Reply, Request};
 pub use options::{Bucket, BucketOptions};
-pub use replica::{Replica, linked_url, mend, restore, restore_newest};
+pub use replica::{Replica, linked_url, mend, restore};
 pub use restore::Restore;
 pub use salvage::{LostRecords, Restored};
 #[doc(hidden)]

@@ -59,6 +59,8 @@ pub struct BucketOptions {
     pub(super) local_size: Option<u64>,
     interval: Option<Duration>,
     pub(super) history: Option<Duration>,
+    /// For a restore: its result may continue a backup whose node has not stopped.
+    pub(super) takes_over: bool,
     #[debug(skip)]
     pub(super) clock: Arc<dyn Clock>,
     /// The largest extent. The sizes of objects follow from it.
@@ -79,6 +81,7 @@ impl BucketOptions {
             local_size: None,
             interval: None,
             history: None,
+            takes_over: false,
             clock: Arc::new(SystemClock),
             extent_len: MAX_EXTENT,
             checkpoint_entries: 1000,

@@ -91,8 +91,10 @@ impl Owner {
         }
         self.upkeep.step(&self.options, &mut self.upload, chain, now);
         let is_tidy = !self.upkeep.is_busy() && !chain.is_busy();
-        if may_end && (is_tidy || chain.trouble(now).is_some()) {
-            if !self.options.is_safe() {
+        let has_trouble = may_end && chain.trouble(now).is_some();
+        if may_end && (is_tidy || has_trouble) {
+            // A backup is whole without its release, so that is not worth a wait.
+            if has_trouble && !self.options.is_safe() {
                 return Ok(true);
             }
             if chain.stage() == Stage::Idle {

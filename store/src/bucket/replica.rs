@@ -157,7 +157,7 @@ impl Replica {
         (self.tracker.wake)();
     }
 
-    /// Waits until the store is closed and the bucket has all of it, and lets a follower take over at once. Gives up after 10 s without
+    /// Waits until the store is closed and the bucket has all of it, and lets another node take over at once. Gives up after 10 s without
     /// progress, or the time of [`give_up_after`](Self::give_up_after).
     ///
     /// # Errors
@@ -198,7 +198,7 @@ impl Drop for StoreLock {
 /// Fetches the data directory that a bucket holds, and changes nothing in the bucket. Blocks, and calls `progress` meanwhile.
 ///
 /// The directory must have no channels, or be the copy of a follower or an interrupted restore. It may also be the owner's, which gets
-/// its evicted segments back. Afterwards it can be used with or without the bucket.
+/// its evicted segments back. Afterwards it can be used without the bucket, or [continue it](super::Restore::take_over).
 ///
 /// # Errors
 /// [`StoreError::Bucket`], [`StoreError::Locked`]. Another call continues.
@@ -208,20 +208,6 @@ pub fn restore(
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
     download(disk, &BucketOptions::new(bucket), Goal::Restore, None, progress).map(|restored| restored.status)
-}
-
-/// As [`restore`], but leaves the closed segments of channels in the bucket, as if they were [evicted](BucketOptions::local_size).
-/// The directory can then only be used with the bucket.
-///
-/// # Errors
-/// As there.
-pub fn restore_newest(
-    disk: Arc<dyn Disk>,
-    bucket: Arc<dyn Bucket>,
-    progress: &mut dyn FnMut(&BucketStatus),
-) -> Result<BucketStatus, StoreError> {
-    download(disk, &BucketOptions::new(bucket).local_size(0), Goal::Restore, None, progress)
-        .map(|restored| restored.status)
 }
 
 /// Compares every byte of a data directory with its bucket, and fetches what is damaged or missing. Blocks, and calls `progress`

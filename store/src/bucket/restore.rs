@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use netchan_proto::bucket::BucketStatus;
+use netchan_proto::bucket::{BucketError, BucketStatus};
 use netchan_proto::{ChannelName, Pattern, Settings, Timestamp};
 
 use super::follower::Goal;
@@ -19,8 +19,9 @@ use crate::{Store, StoreError, StoreOptions};
 
 /// Fetches a data directory from a bucket, and changes nothing there.
 ///
-/// Without an option it is [`restore`](fn@super::restore). With one it needs a new directory, or that of an unfinished restore. The
-/// result then no longer belongs to the bucket: use it without one, or with a new prefix.
+/// Without an option it is [`restore`](fn@super::restore). With [`at`](Self::at), [`channels`](Self::channels) or
+/// [`salvage`](Self::salvage) it needs a new directory, or that of an unfinished restore. The result then no longer belongs to the
+/// bucket: use it without one, or with a new prefix.
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens before into_dir()"]
 pub struct Restore {
@@ -55,6 +56,22 @@ impl Restore {
         self
     }
 
+    /// Leaves the closed segments of channels in the bucket, as if they were [evicted](BucketOptions::local_size). The directory can
+    /// then only be used with the bucket.
+    pub fn newest(mut self) -> Restore {
+        self.options = self.options.local_size(0);
+        self
+    }
+
+    /// Lets a node with the restored directory continue the backup although the previous node has not stopped, as when its machine is
+    /// lost. If that node still runs, its backup ends then. Without this, the new node fails with [`BucketError::InUse`].
+    ///
+    /// It is not needed after a clean stop, nor in safe mode, where a silent owner is replaced.
+    pub fn take_over(mut self) -> Restore {
+        self.options.takes_over = true;
+        self
+    }
+
     /// Restores into a data directory, which is created if it is missing. Blocks.
     ///
     /// # Errors
@@ -76,6 +93,11 @@ impl Restore {
     ) -> Result<Restored, StoreError> {
         let (is_earlier, salvages) = (self.selection.wanted.at.is_some(), self.selection.wanted.salvages);
         let selection = Some(self.selection).filter(|selection| *selection != Selection::default());
+        if selection.is_some() && (self.options.takes_over || self.options.local_size.is_some()) {
+            let why = "a restore of an earlier time, of some channels or a salvage leaves the bucket, so it can neither take over nor leave records there";
+            let url = self.options.bucket.url().to_owned();
+            return Err(StoreError::Bucket { url, source: BucketError::Refused(why.to_owned()) });
+        }
         let mut restored = download(Arc::clone(&disk), &self.options, Goal::Restore, selection, progress)?;
         // The expiry is in the state log, which can only be opened once the directory is complete and has left the bucket.
         if is_earlier {

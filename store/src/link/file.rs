@@ -34,6 +34,8 @@ pub(crate) struct Link {
     pub(crate) is_mending: bool,
     /// A restore has begun this copy in a new directory. That of a follower may be all that is left of a damaged bucket.
     pub(crate) is_restoring: bool,
+    /// The restore was told that the owner is gone, so this directory may continue a backup that was not released.
+    pub(crate) takes_over: bool,
 }
 
 impl Link {
@@ -46,6 +48,7 @@ impl Link {
             evicts: false,
             is_mending: false,
             is_restoring: false,
+            takes_over: false,
         }
     }
 
@@ -98,6 +101,7 @@ impl Link {
     fn encode(&self) -> Vec<u8> {
         let (standing, entry) = match self.standing {
             Standing::Copy => (1, self.is_restoring.into()),
+            Standing::Restored(entry) if self.takes_over => (4, entry),
             Standing::Restored(entry) => (2, entry),
             Standing::Owner(entry) => (3, entry),
         };
@@ -109,9 +113,10 @@ impl Link {
         let (&chain, rest) = meta::without_crc(bytes)?.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (&entry, rest) = rest.split_first_chunk()?;
         let (&[standing, is_safe, evicts, is_mending], url) = rest.split_first_chunk()?;
+        let takes_over = standing == 4;
         let standing = match standing {
             1 => Standing::Copy,
-            2 => Standing::Restored(u64::from_le_bytes(entry)),
+            2 | 4 => Standing::Restored(u64::from_le_bytes(entry)),
             3 => Standing::Owner(u64::from_le_bytes(entry)),
             _ => return None,
         };
@@ -124,6 +129,7 @@ impl Link {
             evicts: evicts != 0,
             is_mending: is_mending != 0,
             is_restoring: standing == Standing::Copy && u64::from_le_bytes(entry) == 1,
+            takes_over,
         })
     }
 }

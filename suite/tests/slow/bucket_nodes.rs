@@ -250,6 +250,9 @@ fn a_backup_that_is_replaced_goes_on_serving() {
     let a = start(at::<Any>(&root, "a").bucket(way.clone()));
     way.set_cut(true);
     restore_into(&root, "b");
+    let refused = at::<Any>(&root, "b").bucket(Way::to(&root)).start().unwrap_err();
+    assert!(refused.kind() == ErrorKind::Bucket && !refused.is_retryable(), "{refused:?}");
+    netchan_store::bucket::Restore::new(Way::to(&root)).take_over().into_dir(root.path().join("b")).unwrap();
     stop(&start(at::<Any>(&root, "b").bucket(Way::to(&root)))).unwrap();
     way.set_cut(false);
     let sender = a.sender(app(&a)).open().unwrap();

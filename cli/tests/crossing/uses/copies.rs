@@ -14,6 +14,7 @@ pub(super) const USES: &[Use] = &[
     of(&["bridge"], "bridge out and in", bridge),
     of(&["restore"], "restore", restore),
     of(&["restore", "serve"], "restore, and serve that", serve_restored),
+    of(&["restore", "serve"], "restore --take-over after a kill", take_over),
     of(&["restore", "copy"], "restore, and copy back", copy_back),
 ];
 
@@ -94,6 +95,14 @@ fn restore(world: &mut World) -> Outcome {
 fn serve_restored(world: &mut World) -> Outcome {
     let dir = restored(world)?;
     world.must(&format!("rm -r data && mv {dir} data && up"))?;
+    world.meanwhile()
+}
+
+fn take_over(world: &mut World) -> Outcome {
+    restored(world)?;
+    world.must("up && soon is x '.bucket.lag_bytes == 0' && down KILL && rm -r data")?;
+    world.run("netchan restore file://$PWD/bucket --take-over")?;
+    world.must("up")?;
     world.meanwhile()
 }
 

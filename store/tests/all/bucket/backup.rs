@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use netchan_proto::Offset;
-use netchan_store::bucket::{mend, restore_newest};
+use netchan_store::bucket::mend;
 use netchan_store::disk::Disk;
 use netchan_store::{LogError, Retention};
 
@@ -145,7 +145,7 @@ fn a_backup_that_is_larger_than_the_disk_is_served_also_after_a_restore_has_fill
     let ((_, bucket, _), disk) = (backed_up(1000), sim_disk(2));
     disk.set_capacity(400_000);
     assert!(matches!(refusal(bucket.restore(&disk)), BucketError::Disk(_)));
-    restore_newest(Arc::new(disk.clone()), Arc::new(bucket.clone()), &mut |_| ()).unwrap();
+    Restore::new(bucket.clone()).newest().onto(Arc::new(disk.clone()), &mut |_| ()).unwrap();
     for end in [1001, 1002] {
         let owner = Owner::start(&disk, &bucket.options()).unwrap();
         assert_eq!(texts(&send(&owner.store, end - 1..end)), records(0..end));

@@ -167,7 +167,7 @@ fn an_idle_bucket_loses_deleted_records_and_survives_damage_to_either_checkpoint
     for (checkpoint, is_needed) in checkpoints.into_iter().zip([false, true]) {
         let damaged = Memory { objects: Arc::new(Mutex::new(objects.clone())), ..Memory::default() };
         damaged.objects().insert(checkpoint.clone(), "damaged".into());
-        let (disk, restored) = damaged.restore_with(|restore| restore).unwrap();
+        let (disk, restored) = damaged.restore_with(Restore::take_over).unwrap();
         assert_eq!((restored.damaged.contains(checkpoint), restored.is_whole()), (is_needed, true));
         Owner::start(&disk, &damaged.options()).unwrap().close();
         assert_eq!(stored(&damaged.restored()), records(0..20));

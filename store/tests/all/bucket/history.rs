@@ -132,7 +132,7 @@ fn the_history_outlives_the_entry_of_the_newest_checkpoint() {
     let its_entry = newest.replace("checkpoint", "journal");
     bucket.objects().retain(|name, _| !name.starts_with("journal") || *name < its_entry);
 
-    run(&bucket.restored(), bucket.options(), 5, |_| ());
+    run(&bucket.successor(), bucket.options(), 5, |_| ());
     assert_eq!(Stamp::of(&last_entry(&bucket)), Some(Stamp { time: hour(5), history: DAY }));
     let (earlier, restored) = bucket.restore_with(|restore| restore.at(hour(2))).unwrap();
     assert_eq!((stored(&earlier), restored.uploaded_at), (records(0..6), Some(hour(1))));

@@ -72,6 +72,11 @@ impl Memory {
         disk.lose_all();
         disk
     }
+
+    /// A restored directory that may continue the backup, whether or not its node has stopped.
+    fn successor(&self) -> SimDisk {
+        self.restore_with(Restore::take_over).unwrap().0
+    }
 }
 
 impl Bucket for Memory {

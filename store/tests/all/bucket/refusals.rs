@@ -40,7 +40,7 @@ fn a_bucket_and_a_directory_of_different_origins_stay_as_they_are() {
 fn a_backup_stops_when_a_restored_directory_goes_on_with_it() {
     let (disk, bucket, _) = backed_up(2);
     let first = Owner::start(&disk, &bucket.options()).unwrap();
-    let second = Owner::start(&bucket.restored(), &bucket.options()).unwrap();
+    let second = Owner::start(&bucket.successor(), &bucket.options()).unwrap();
     send(&second.store, 2..3);
     second.close();
     send(&first.store, 2..9);
@@ -50,6 +50,45 @@ fn a_backup_stops_when_a_restored_directory_goes_on_with_it() {
         assert_eq!(refusal(Owner::start(&disk, &bucket.options().mode(mode))), BucketError::NotRestored);
     }
     assert_eq!((stored(&disk), stored(&bucket.restored())), (records(0..9), records(0..3)));
+}
+
+// NC-BKT-046
+#[test]
+fn a_restored_directory_continues_a_backup_only_after_its_stop_or_when_it_is_told_to() {
+    let (disk, bucket, _) = backed_up(2);
+    let restored_before_the_start = bucket.restored();
+    let first = Owner::start(&disk, &bucket.options()).unwrap();
+    first.uploaded();
+    let newest = bucket.restore_with(Restore::newest).unwrap().0;
+    for drill in [restored_before_the_start, bucket.restored(), newest] {
+        for mode in [BucketMode::Backup, BucketMode::Safe] {
+            assert_eq!(refusal(Owner::start(&drill, &bucket.options().mode(mode))), BucketError::InUse);
+        }
+    }
+    send(&first.store, 2..4);
+    first.close();
+
+    // The second node stops without a word to the bucket, as if its machine were lost.
+    let way = bucket.for_another_node();
+    let second = Owner::start(&bucket.restored(), &way.options()).unwrap();
+    send(&second.store, 4..5);
+    second.store.close();
+    second.uploaded();
+    way.set_away(true);
+    second.replica.close().unwrap();
+    let disk = bucket.restored();
+    assert_eq!(refusal(Owner::start(&disk, &bucket.options())), BucketError::InUse);
+    Restore::new(bucket.clone()).take_over().onto(Arc::new(disk.clone()), &mut |_| ()).unwrap();
+    assert_eq!(texts(&send(&Owner::start(&disk, &bucket.options()).unwrap().store, 5..6)), records(0..6));
+}
+
+#[test]
+fn a_restore_that_leaves_the_bucket_can_neither_take_over_nor_leave_records_there() {
+    let (_, bucket, _) = backed_up(2);
+    for option in [Restore::take_over, Restore::newest] {
+        let restored = bucket.restore_with(|restore| option(restore.salvage()));
+        assert!(matches!(refusal(restored), BucketError::Refused(_)));
+    }
 }
 
 // NC-BKT-043
