@@ -140,9 +140,9 @@ pub enum BucketError {
         "it has records that this data directory lacks; follow its owner in safe mode, or restore it into an empty directory (docs/bucket.md)"
     )]
     NotRestored,
-    /// The directory was restored from a backup whose node has not stopped, and the restore was not told to take over.
+    /// The bucket is the backup of a node that has not stopped, and no restore has told this directory to take over.
     #[error(
-        "it is the backup of another node, which may still be running; if that node is gone, repeat the restore with the option to take over"
+        "it is the backup of another node, which may still be running; if that node is gone, restore into this directory with the option to take over"
     )]
     InUse,
     /// Another node has claimed the bucket.

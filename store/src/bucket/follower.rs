@@ -102,8 +102,10 @@ impl Follower {
             return Ok(());
         }
         // Until the bucket has the whole directory, entries state no takeover time, and only the owner's link tells the mode.
-        let is_becoming_safe =
-            self.link.as_ref().is_some_and(|link| link.is_safe && link.is_current(manifest));
+        let is_becoming_safe = self
+            .link
+            .as_ref()
+            .is_some_and(|link| link.is_safe && link.is_current(manifest) && !link.has_other_owner(manifest));
         self.options.inherit(manifest.takeover.is_some() || is_becoming_safe, manifest.takeover);
         if self.is_in_use && self.options.is_safe() {
             return Err(BucketError::Refused("it has changed to safe mode; restart the node".to_owned()));
@@ -284,7 +286,7 @@ impl Follower {
                 }
                 self.restored.damaged = chain.passed_over().map(|object| object.to_string()).collect();
                 // An owner's link that is not safe would say that the bucket is a backup.
-                let standing = if link.standing == Standing::Copy || link.is_safe {
+                let standing = if link.has_other_owner(manifest) || link.is_safe {
                     Standing::Restored(manifest.number)
                 } else {
                     link.standing
@@ -336,5 +338,5 @@ impl Follower {
 /// True if a claim of this directory might end the backup of a running node. An idle one sends nothing, so silence says nothing.
 fn would_end_backup(link: &Link, manifest: &Manifest) -> bool {
     let may_be_running = manifest.takeover.is_none() && manifest.kind != EntryKind::Release;
-    may_be_running && matches!(link.standing, Standing::Restored(_)) && !link.takes_over
+    may_be_running && link.standing != Standing::Copy && link.has_other_owner(manifest) && !link.takes_over
 }

@@ -74,6 +74,15 @@ impl Link {
         }
     }
 
+    /// True if the bucket's newest owner has used another directory. A claim that no entry follows may be this directory's own: its
+    /// node may have been killed before it could note that here.
+    pub(crate) fn has_other_owner(&self, manifest: &Manifest) -> bool {
+        match self.standing {
+            Standing::Copy | Standing::Restored(_) => true,
+            Standing::Owner(claim) => claim != manifest.term() && manifest.number > manifest.term(),
+        }
+    }
+
     pub(crate) fn load(disk: &dyn Disk) -> Result<Option<Link>, StoreError> {
         let what = "its checksum is wrong; restore the bucket into an empty directory";
         let decode =

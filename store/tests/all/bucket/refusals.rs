@@ -82,6 +82,18 @@ fn a_restored_directory_continues_a_backup_only_after_its_stop_or_when_it_is_tol
     assert_eq!(texts(&send(&Owner::start(&disk, &bucket.options()).unwrap().store, 5..6)), records(0..6));
 }
 
+// NC-BKT-046
+#[test]
+fn a_copy_of_a_stopped_directory_leaves_the_running_backup_alone() {
+    let (disk, bucket, _) = backed_up(2);
+    let copy = disk.fork(2);
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    owner.uploaded();
+    assert_eq!(refusal(Owner::start(&copy, &bucket.options())), BucketError::InUse);
+    Restore::new(bucket.clone()).take_over().onto(Arc::new(copy.clone()), &mut |_| ()).unwrap();
+    assert_eq!(texts(&send(&Owner::start(&copy, &bucket.options()).unwrap().store, 2..3)), records(0..3));
+}
+
 #[test]
 fn a_restore_that_leaves_the_bucket_can_neither_take_over_nor_leave_records_there() {
     let (_, bucket, _) = backed_up(2);
