@@ -301,6 +301,34 @@ fn a_receiver_of_evicted_records_waits_for_the_bucket() {
     });
 }
 
+/// NC-TKO-009
+#[test]
+fn a_commit_outlasts_an_owner_that_cannot_know_for_a_moment_that_it_still_is_one() {
+    /// The clock of the owner's lease. While it is set, that is over.
+    struct Jump(AtomicBool);
+    impl netchan_store::Clock for Jump {
+        fn now(&self) -> netchan_proto::Timestamp {
+            netchan_proto::Timestamp(if self.0.load(Ordering::SeqCst) { i64::MAX / 2 } else { 0 })
+        }
+    }
+    let (root, jump) = (tempdir().unwrap(), Arc::new(Jump(false.into())));
+    let owner = start(at::<Any>(&root, "a").bucket(Way::to(&root).safe(100 * NEVER).clock(jump.clone())));
+    send::<Any>(&owner.sender("app").open().unwrap(), "1");
+    let client = start(Node::<Any>::builder());
+    let mut receiver = client.receiver(app(&owner)).cursor("c").from(Start::Earliest).open().unwrap();
+    next::<Any>(&mut receiver);
+    jump.0.store(true, Ordering::SeqCst);
+    std::thread::scope(|scope| {
+        let commit = scope.spawn(|| receiver.commit_received());
+        // A late entry of the start may renew the lease, and let the commit pass at once.
+        wait_until(|| {
+            commit.is_finished() || client.status(address(&owner)).unwrap().counters.readers() == Some(0)
+        });
+        jump.0.store(false, Ordering::SeqCst);
+        commit.join().unwrap().unwrap();
+    });
+}
+
 /// NC-STA-012
 #[test]
 fn a_token_for_some_channels_does_not_see_the_bucket() {

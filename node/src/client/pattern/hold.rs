@@ -97,8 +97,11 @@ impl PatternCore {
         match refusal {
             None if place < self.hold.processed => return self.renew_hold(now),
             None => (self.hold.stored, self.hold.due) = (place, Some(now.plus(HOLD_RENEWAL))),
-            // It is sent again on the next connection.
-            Some(error) if error.code == ErrorCode::GOING_AWAY => return,
+            // It is sent again on the next connection. An owner whose bucket is late keeps this one open.
+            Some(error) if error.code == ErrorCode::GOING_AWAY => {
+                self.hold.due = Some(now.plus(SLOT_TIME));
+                return;
+            }
             Some(error) if matches!(error.code, ErrorCode::PERMISSION | ErrorCode::UNSUPPORTED) => {
                 tracing::debug!(pattern = %self.options.pattern, why = error.text, "there is no pattern cursor");
                 self.hold.is_refused = true;

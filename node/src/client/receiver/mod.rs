@@ -14,7 +14,7 @@ use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::wire::Roles;
 use netchan_proto::{
-    ChannelName, CursorName, Instant, LogId, NodeId, Offset, Position, Positions, Side, Start,
+    ChannelName, CursorName, ErrorCode, Instant, LogId, NodeId, Offset, Position, Positions, Side, Start,
 };
 
 pub use self::options::{Next, ReceiverOptions, Wanted};
@@ -43,6 +43,8 @@ pub struct ReceiverCore {
     chosen: ChosenLog,
     /// The node of the last connection that it has used.
     peer: Option<NodeId>,
+    /// That node has announced that it will end the connection.
+    is_peer_stopping: bool,
 }
 
 impl ReceiverCore {
@@ -62,6 +64,7 @@ impl ReceiverCore {
         ReceiverCore {
             chosen,
             peer: None,
+            is_peer_stopping: false,
             reconnect: Reconnect::new(node, Roles::RECEIVES.and(Roles::TELLS)).giving_up(options.give_up),
             subscription: ChannelSubscription::new(options, events.clone()),
             events,
@@ -236,10 +239,25 @@ impl Client for ReceiverCore {
                 if self.peer.replace(peer.node).is_some_and(|last| last != peer.node) {
                     self.subscription.leave_cursor();
                 }
+                self.is_peer_stopping = false;
                 self.events.push(Event::Connected { node: peer.node });
                 self.subscription.begin(&mut self.reconnect);
             }
-            Frame::GoAway(go_away) => self.events.push(Event::GoingAway { drain: go_away.drain }),
+            Frame::GoAway(go_away) => {
+                self.is_peer_stopping = true;
+                self.events.push(Event::GoingAway { drain: go_away.drain });
+            }
+            // A refused commit is sent again on the next connection, but an owner whose bucket is late keeps this one open.
+            // A node that is stopping ends it by itself, after the records that it still has to send.
+            Frame::StreamError(id, error)
+                if error.code == ErrorCode::GOING_AWAY
+                    && !self.is_peer_stopping
+                    && self.subscription.is_cursor_request(id) =>
+            {
+                self.subscription.forget_stream();
+                let why = Error::refusal(error.code, error.at, &error.text, self.name());
+                self.reconnect.restart(why, now);
+            }
             frame => {
                 let was_taking = self.subscription.is_taking_cursor();
                 if let Err(failure) = self.subscription.on_frame(frame, &mut self.reconnect, now) {
