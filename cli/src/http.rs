@@ -10,7 +10,7 @@ use netchan_http::{MetricsServer, Server, Service};
 use rustix::process::{Resource, getrlimit};
 
 use crate::args::{Http, Listen};
-use crate::settings::tokens::jwt_keys;
+use crate::settings::tokens::{self, jwt_keys};
 use crate::terminal::status::Status;
 
 /// The server of `--metrics`, if there is one. It stops when this is dropped.
@@ -97,7 +97,7 @@ impl HttpPort {
     }
 
     pub(crate) fn reload(&self, cause: &str, args: &Http, status: Status) {
-        if let Some(Err(error)) = self.service.as_ref().map(|service| read_keys(args, service)) {
+        if let Some(Err(error)) = self.service.as_ref().map(|service| reload_keys(args, service, status)) {
             status.warn(format_args!("{cause}: the keys from before remain valid: {error:#}"));
         }
         if let Some(Err(error)) = self.server.as_ref().map(Server::reload_certificate) {
@@ -110,6 +110,15 @@ impl HttpPort {
             server.shutdown(deadline).await;
         }
     }
+}
+
+fn reload_keys(args: &Http, service: &Service, status: Status) -> Result<()> {
+    if !args.http_jwt_file.as_deref().is_some_and(tokens::is_revoked) {
+        return read_keys(args, service);
+    }
+    status.warn("no signed token is valid: the file of --http-jwt-file is missing or empty");
+    // Without any key, requests would need no token.
+    Ok(service.set_jwt_keys([tokens::make()?])?)
 }
 
 fn read_keys(args: &Http, service: &Service) -> Result<()> {

@@ -171,7 +171,8 @@ fn in_effect(grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
     left
 }
 
-fn is_revoked(path: &Path) -> bool {
+/// Returns true for a file that was deleted, or has no token.
+pub(crate) fn is_revoked(path: &Path) -> bool {
     match path.metadata() {
         Ok(file) => file.is_file() && contents(path).is_ok_and(|contents| parse(&contents) == Ok(Vec::new())),
         Err(error) => error.kind() == io::ErrorKind::NotFound,

@@ -292,3 +292,24 @@ fn an_endless_file_is_refused_as_configuration_key_or_certificate() {
         );
     }
 }
+
+#[test]
+fn deleting_the_file_of_keys_revokes_signed_tokens_and_opens_nothing() {
+    if is_missing("curl") || is_missing("openssl") {
+        return;
+    }
+    let dir = TestDir::new();
+    dir.send("a", "x\n");
+    let sign = r#"netchan token --file jwt.key -q; encode() { openssl base64 -A | tr +/ -_ | tr -d =; }
+        text=$(printf '{"alg":"HS256"}' | encode).$(printf '{"exp":9999999999,"netchan":{"read":["a"]}}' | encode)
+        printf %s "$text.$(printf %s $text | openssl dgst -sha256 -hmac "$(cat jwt.key)" -binary | encode)""#;
+    let token = dir.spawn_command(dir.shell(sign)).wait().success().text();
+    let (mut node, url) =
+        start(&dir, "netchan serve --listen none --http 127.0.0.1:0 --http-jwt-file jwt.key");
+    let signed = format!("--oauth2-bearer {token} {url}");
+    assert_eq!(status(&dir, &signed), "200");
+
+    fs::remove_file(dir.path("jwt.key")).unwrap();
+    node.wait_for_line("read again");
+    assert_eq!([status(&dir, &signed), status(&dir, &url)], ["401"; 2]);
+}
