@@ -90,13 +90,13 @@ impl Fence {
         path_beside(lock_file).exists()
     }
 
-    pub(super) fn raise(&self, lock_file: &Path) -> io::Result<()> {
+    pub(super) fn raise(&self, lock_file: &Path, named_root: &Path) -> io::Result<()> {
         let (path, is_new) = (path_beside(lock_file), !Fence::was_raised(lock_file));
         let number = RandomState::new().hash_one(std::process::id()).to_le_bytes();
         let file = os::file_options().write(true).create(true).truncate(false).open(&path);
         let raised = file.and_then(|mut file| {
             file.write_all(&number)?;
-            self.set(lock_file, Claim::Number(number));
+            self.set(lock_file, named_root, Claim::Number(number));
             os::sync_data(&file)
         });
         if is_new {
@@ -111,8 +111,8 @@ impl Fence {
     }
 
     /// Fails changes once another writer has raised a fence.
-    pub(super) fn watch(&self, lock_file: &Path) {
-        self.set(lock_file, Claim::NoFile { since: Instant::now(), due: AtomicU64::new(0) });
+    pub(super) fn watch(&self, lock_file: &Path, named_root: &Path) {
+        self.set(lock_file, named_root, Claim::NoFile { since: Instant::now(), due: AtomicU64::new(0) });
     }
 
     /// Returns true if this writer has put its number there.
@@ -125,11 +125,11 @@ impl Fence {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    fn set(&self, lock_file: &Path, claim: Claim) {
+    fn set(&self, lock_file: &Path, named_root: &Path, claim: Claim) {
         let owner = Owner {
             path: path_beside(lock_file),
             claim,
-            presence: Presence::beside(lock_file),
+            presence: Presence::beside(lock_file, named_root),
             stopped: OnceLock::new(),
         };
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(owner);
@@ -170,11 +170,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let lock = dir.path().join("LOCK");
         let [host, guest, next] = [(); 3].map(|()| Fence::default());
-        host.watch(&lock);
+        host.watch(&lock, dir.path());
         assert!(host.check().is_ok() && !Fence::was_raised(&lock));
-        guest.raise(&lock).unwrap();
+        guest.raise(&lock, dir.path()).unwrap();
         assert!(host.check().is_err() && guest.check().is_ok() && Fence::was_raised(&lock));
-        next.raise(&lock).unwrap();
+        next.raise(&lock, dir.path()).unwrap();
         assert!(guest.check().is_err() && next.check().is_ok());
         fs::remove_file(path_beside(&lock)).unwrap();
         assert!(host.check().is_err() && guest.check().is_err());

@@ -7,17 +7,25 @@ use std::sync::OnceLock;
 
 use crate::os;
 
+const CHANNELS: &str = "channels";
+
 /// Watches the directory `channels`. The data directory itself may stay when it is emptied, and its lock file may be removed.
 #[derive(Debug)]
 pub(super) struct Presence {
     path: PathBuf,
+    /// The same through the links by which the program has named the data directory. Other programs open whatever is there now.
+    named: PathBuf,
     /// The identity of the directory that was first found there. Its handle keeps a new directory from getting the same.
     first: OnceLock<(os::FileId, File)>,
 }
 
 impl Presence {
-    pub(super) fn beside(lock_file: &Path) -> Presence {
-        let presence = Presence { path: lock_file.with_file_name("channels"), first: OnceLock::new() };
+    pub(super) fn beside(lock_file: &Path, named_root: &Path) -> Presence {
+        let presence = Presence {
+            path: lock_file.with_file_name(CHANNELS),
+            named: named_root.join(CHANNELS),
+            first: OnceLock::new(),
+        };
         presence.remember();
         presence
     }
@@ -29,7 +37,8 @@ impl Presence {
             self.remember();
             return false;
         };
-        match fs::metadata(&self.path) {
+        // A link is missing for a moment while some tools replace it.
+        match fs::metadata(&self.named).or_else(|_| fs::metadata(&self.path)) {
             Ok(found) => os::file_id(&found) != *first,
             Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
         }

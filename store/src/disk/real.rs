@@ -20,6 +20,8 @@ const MAX_PARTS: usize = 1024;
 pub struct RealDisk {
     /// Canonical, so it begins with `\\?\` on Windows. `/` separates nothing in such a path, but `join` converts it.
     root: PathBuf,
+    /// As the program has named it, with its links.
+    named_root: PathBuf,
     handles: Handles,
     fence: Fence,
     /// See [`only_for_reading`](Self::only_for_reading). It is set once the lock was left alone.
@@ -51,12 +53,19 @@ impl RealDisk {
     /// # Errors
     /// The file system's error.
     pub fn existing(root: impl AsRef<Path>) -> io::Result<RealDisk> {
-        let root = match root.as_ref().canonicalize() {
+        let named_root = std::path::absolute(&root)?;
+        let root = match named_root.canonicalize() {
             // Some RAM disks and virtual drives of Windows cannot tell a final path.
-            Err(_) if root.as_ref().is_dir() => std::path::absolute(root)?,
+            Err(_) if named_root.is_dir() => named_root.clone(),
             root => root?,
         };
-        Ok(RealDisk { handles: Handles::of(&root), fence: Fence::default(), onlooker: None, root })
+        Ok(RealDisk {
+            handles: Handles::of(&root),
+            fence: Fence::default(),
+            onlooker: None,
+            root,
+            named_root,
+        })
     }
 
     /// For a program that changes nothing. Where its lock could stop a writer that it cannot see, it takes none, and the disk is read-only.
@@ -197,7 +206,7 @@ impl Disk for RealDisk {
         let lock = Box::new(RealLock { file, dir, _twin: twin, fence: self.fence.clone() });
         match &self.onlooker {
             _ if is_read_only => {}
-            _ if !is_shared => self.fence.watch(&path),
+            _ if !is_shared => self.fence.watch(&path, &self.named_root),
             _ if os::is_served(&self.root) => return Ok(None),
             Some(onlooker) => {
                 onlooker.get_or_init(|| ());
@@ -208,7 +217,7 @@ impl Disk for RealDisk {
                     fence: Fence::default(),
                 })));
             }
-            None => self.fence.raise(&path)?,
+            None => self.fence.raise(&path, &self.named_root)?,
         }
         Ok(Some(lock))
     }

@@ -406,3 +406,26 @@ fn a_store_whose_directory_is_gone_acknowledges_and_changes_nothing() {
         assert_eq!(fs::read_dir(data.join("channels")).into_iter().flatten().count(), 0);
     }
 }
+
+// NC-DSK-172
+#[test]
+#[cfg(unix)]
+fn a_store_stops_when_the_link_to_its_directory_leads_to_another() {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    let dir = tempfile::tempdir().unwrap();
+    let [link, first, second] = ["data", "v1", "v2"].map(|name| dir.path().join(name));
+    fs::create_dir(&first).unwrap();
+    fs::create_dir_all(second.join("channels")).unwrap();
+    symlink(&first, &link).unwrap();
+    let store = Store::open(Arc::new(RealDisk::new(&link).unwrap()), options(&HandClock::default())).unwrap();
+    let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
+
+    fs::remove_file(&link).unwrap();
+    append(&log, b"1");
+    log.sync().unwrap();
+
+    symlink(&second, &link).unwrap();
+    append(&log, b"2");
+    assert!(log.sync().unwrap_err().to_string().contains("deleted, moved or replaced"));
+}
