@@ -167,14 +167,18 @@ async fn a_directory_keeps_its_defaults_until_they_are_changed_or_reset() {
     assert_eq!(new_limits(with_defaults().data_dir(dir.path())).await, first);
     assert_eq!(new_limits(bare()).await, first);
 
-    let fewer = records(Some(7)).apply_to(&LogOptions::default());
-    assert_eq!(new_limits(bare().created(fewer)).await, [(Some(DAY), Some(7)), (Some(HOUR), Some(7))]);
+    let fewer = bare().defaults("**", records(Some(7)));
+    assert_eq!(new_limits(fewer).await, [(Some(DAY), Some(7)), (Some(HOUR), Some(7))]);
     assert_eq!(
         new_limits(bare().defaults("**", records(None))).await,
         [(Some(DAY), None), (Some(HOUR), None)]
     );
     new_limits(bare().defaults("long/*", records(Some(3)))).await;
     assert_eq!(new_limits(bare()).await, [(Some(DAY), Some(3)), (Some(DAY), None)]);
+
+    // These options have a value for the age too.
+    let ageless = records(Some(7)).apply_to(&LogOptions::default());
+    assert_eq!(new_limits(bare().created(ageless)).await, [(None, Some(3)), (None, Some(7))]);
 
     new_limits(bare().reset_defaults(true)).await;
     assert_eq!(new_limits(bare()).await, [(None, None); 2]);

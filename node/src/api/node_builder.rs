@@ -421,10 +421,11 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     }
 
     /// Settings of new channels, as far as those who create them do not choose their own: programs of this
-    /// machine and other nodes, by sending or with [`Node::create`]. The values that differ from [`LogOptions::default`] count as
-    /// [defaults](Self::defaults) for `**`, and the data directory keeps them.
+    /// machine and other nodes, by sending or with [`Node::create`]. They replace the [defaults](Self::defaults) for `**` that
+    /// the data directory keeps.
     pub fn created(mut self, options: LogOptions) -> NodeBuilder<Rt> {
         self.settings.node.created = options;
+        self.settings.replaces_general_defaults = true;
         self
     }
 

@@ -90,6 +90,8 @@ pub(crate) struct Settings {
     pub(crate) node: NodeConfig,
     pub(crate) defaults: Arc<ChannelDefaults>,
     pub(crate) resets_defaults: bool,
+    /// The program has given a value for each setting, so those that it has left plain are meant so.
+    pub(crate) replaces_general_defaults: bool,
 }
 
 impl Settings {
@@ -101,7 +103,13 @@ impl Settings {
             Some(store) if self.resets_defaults => {
                 defaults::keep(store, ChannelDefaults::default(), &self.defaults)?
             }
-            Some(store) => defaults::keep(store, store.defaults()?, &self.defaults)?,
+            Some(store) => {
+                let mut earlier = store.defaults()?;
+                if self.replaces_general_defaults {
+                    earlier.general = netchan_proto::Settings::default();
+                }
+                defaults::keep(store, earlier, &self.defaults)?
+            }
         };
         Ok(Defaults { own: Arc::clone(&self.defaults), kept, standby: Standby::of(self.data_dir.as_deref()) })
     }
