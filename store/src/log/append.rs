@@ -206,7 +206,10 @@ impl LogCore {
     /// with room for an error takes as long to return as the record does to copy.
     fn append_if_scheduled(&self, record: &RecordRef<'_>) -> Option<Offset> {
         self.check(record).ok()?;
-        self.check_payloads([*record], Sends::Values).ok()?;
+        // The usual way checks the payload, which must not be parsed twice.
+        if PayloadRule::of(self.content.get()).for_sender(Sends::Values) != PayloadRule::Any {
+            return None;
+        }
         let mut state = locked(&self.state);
         state.is_scheduled.then(|| state.append(record, Sends::Values, &*self.env.options.clock).ok())?
     }
