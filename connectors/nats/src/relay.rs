@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use netchan::{AsRecord, CursorName, ErrorKind, Record, Sender};
+use netchan::{AsRecord, CursorName, ErrorCause, ErrorKind, Record, Sender};
 
 use crate::bridge::{Bridge, Event, Outage};
 use crate::error::{Error, Result};
@@ -178,7 +178,13 @@ impl Bridge {
                 },
             }
         }
-        sender.flush().await?;
+        match sender.flush().await {
+            // These were queued before the node had told its rules. The others are stored.
+            Err(why) if why.why() == Some(ErrorCause::RefusedRecord) => {
+                self.report(Event::Dropped(Error::Invalid(format!("messages were dropped: {why}"))));
+            }
+            flushed => flushed?,
+        }
         self.report_lost_answers(pubsub.flush().await);
         Ok(())
     }

@@ -136,7 +136,7 @@ impl<Rt: Runtime> Node<Rt> {
 
     /// Replaces the tokens that this node accepts, and the one that it uses for new connections to other nodes. Peers whose
     /// token is gone are disconnected; those whose rights have changed connect again. If no token is left, the node's port
-    /// accepts nobody until it gets one. A [token file](NodeBuilder::token_file) is no longer followed.
+    /// accepts nobody until it gets one. A [token file](crate::NodeBuilder::token_file) is no longer followed.
     ///
     /// To replace a token without a gap, accept both for a while: the new one as the
     /// [main](Tokens::main) token, and the old one with a [grant](Tokens::grant) of all permissions.

@@ -110,6 +110,8 @@ fn a_partition_with_an_index_names_the_partition_of_a_foreign_key() {
 fn a_channel_of_binary_values_takes_bytes_only_if_they_are_encoded() {
     row_of(&KINDS[..1], async |cell| {
         cell.sender().typed::<u8>().open().await?.info().await?;
+        // This call may be made before the node has told its rules.
+        assert_eq!(refusal(cell.sender().open().await?.call("7").await), ErrorKind::Content);
         let plain = cell.sender().open().await?;
         let error = async { plain.send("7").await?.durable().await }.await.unwrap_err();
         assert_eq!(error.why(), Some(ErrorCause::NotEncoded));

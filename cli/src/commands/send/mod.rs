@@ -141,9 +141,12 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut lost = Box::pin(lost);
 
     let reading = async {
+        // A line that is refused after it was queued could no longer be written to the file of skipped lines.
+        let may_queue = args.skip_invalid.is_none();
         tokio::select! {
-            _ = timeout(RULES_TIME, sender.reached()) => {}
-            () = connections.first_failure() => {}
+            _ = sender.reached() => {}
+            () = sleep(RULES_TIME), if may_queue => {}
+            () = connections.first_failure(), if may_queue => {}
         }
         input.read(&sender, channel, &options, status).await
     };

@@ -46,10 +46,12 @@ impl<Rt: Runtime> Push<Rt> {
             }
         };
         let cursor = self.open_cursor(log).await?;
-        let sender = self.open_sender(log, described.content).await?;
+        let sender = self.open_sender(log, described.content.clone()).await?;
         let is_map = described.settings.key_mode() == Some(Keys::Latest);
         let copying = async {
-            self.copy_records(log, is_map, self.resume(log, &sender, cursor, is_loss_told).await?).await
+            let lane = self.resume(log, &sender, cursor, is_loss_told).await?;
+            lane.compare_contents(async { Ok(described.content.clone()) }).await?;
+            self.copy_records(log, is_map, lane).await
         };
         let (mut copying, mut reporting) = (pin!(copying), pin!(self.report_outages(&sender)));
         let copied = poll_fn(|cx| {

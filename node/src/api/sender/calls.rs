@@ -88,11 +88,15 @@ fn after_open<Rt: Runtime>(
     Box::new(move || {
         let (opened, connector) = (publisher.producer(), Arc::clone(&connector));
         let queue = Arc::clone(&queue);
+        let sends = Arc::clone(publisher.queue());
         Box::pin(async move {
-            // If another error of the publisher also concerns calls, the node tells the caller. But it does not know what a caller requires.
-            if let Err(error) = opened.await
-                && matches!(error.kind(), ErrorKind::Unprotected { .. })
-            {
+            // If another error of the publisher also concerns calls, the node tells the caller. But it does not know what a caller requires,
+            // nor whether its bytes are encoded.
+            let refusal = match opened.await {
+                Ok(_) => sends.check_encoding().err(),
+                Err(error) => matches!(error.kind(), ErrorKind::Unprotected { .. }).then_some(error),
+            };
+            if let Some(error) = refusal {
                 queue.end(&error);
                 queue.begin_close();
             }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use netchan_proto::client::parts::Queued;
-use netchan_proto::rules::{BrokenRule, Rules, Sends};
+use netchan_proto::rules::{BrokenRule, PayloadRule, Rules, Sends};
 use netchan_proto::{ChannelName, RecordRef};
 
 use super::{SendQueue, wake};
@@ -99,6 +99,16 @@ impl SendQueue {
     /// The rules that the node has told last, for all senders.
     pub(crate) fn announced(&self) -> Rules {
         lock(&self.state).announced
+    }
+
+    /// Fails if the channel is known to need encoded values, and this sender has plain bytes.
+    pub(crate) fn check_encoding(&self) -> Result<(), Error> {
+        match lock(&self.state).rules {
+            Some(Rules { payload: PayloadRule::Encoded, .. }) => {
+                Err(Error::from(BrokenRule::NotEncoded).of(&self.name))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks a record by the rules that are known now.
