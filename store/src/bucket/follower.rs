@@ -126,6 +126,11 @@ impl Follower {
         if matches!(self.goal, Goal::Serve(_)) && would_end_backup(&link, manifest) {
             return Err(BucketError::InUse);
         }
+        let takes_over_again = self.options.takes_over && matches!(link.standing, Standing::Restored(_));
+        if takes_over_again && has_own_changes(&*self.disk, manifest)? {
+            let why = "this directory was used after its restore, and its changes would enter the backup; restore into an empty directory";
+            return Err(BucketError::Refused(why.to_owned()));
+        }
         self.is_waiting |= comparison == Comparison::Copy && self.options.is_safe();
         let closed = match (comparison, self.goal) {
             _ if !self.evicts() => Closed::All,
@@ -339,4 +344,18 @@ impl Follower {
 fn would_end_backup(link: &Link, manifest: &Manifest) -> bool {
     let may_be_running = manifest.takeover.is_none() && manifest.kind != EntryKind::Release;
     may_be_running && link.standing != Standing::Copy && link.has_other_owner(manifest) && !link.takes_over
+}
+
+/// True if a store has added to a restored directory, or removed something from it, as in a drill. A further restore would keep that.
+fn has_own_changes(disk: &dyn Disk, manifest: &Manifest) -> Result<bool, BucketError> {
+    for file in files::list(disk)? {
+        let is_restored = match manifest.small.get(&file) {
+            Some(bytes) => files::read_small(disk, file)?.is_some_and(|own| own == bytes),
+            None => disk.size(&file.to_string()).map_err(failed("reading", file))? <= manifest.len_of(file),
+        };
+        if !is_restored {
+            return Ok(true);
+        }
+    }
+    Ok(!tombstones::list(disk).map_err(failed("listing", "replica"))?.is_empty())
 }

@@ -94,6 +94,23 @@ fn a_copy_of_a_stopped_directory_leaves_the_running_backup_alone() {
     assert_eq!(texts(&send(&Owner::start(&copy, &bucket.options()).unwrap().store, 2..3)), records(0..3));
 }
 
+// NC-BKT-046
+#[test]
+fn the_changes_of_a_drill_do_not_enter_the_backup_through_a_recovery() {
+    let changes: [fn(&Store); 2] =
+        [|store| drop(send(store, 2..3)), |store| store.delete(&store.list(None, "", 1)[0].name).unwrap()];
+    for change in changes {
+        let (_, bucket, _) = backed_up(2);
+        let drill = bucket.restored();
+        let store = Store::open(Arc::new(drill.clone()), StoreOptions::default()).unwrap();
+        change(&store);
+        store.close();
+        drop(store);
+        let recovered = Restore::new(bucket.clone()).take_over().onto(Arc::new(drill), &mut |_| ());
+        assert!(refusal(recovered).to_string().contains("used after its restore"));
+    }
+}
+
 #[test]
 fn a_restore_that_leaves_the_bucket_can_neither_take_over_nor_leave_records_there() {
     let (_, bucket, _) = backed_up(2);
