@@ -17,7 +17,7 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::reloads::{Reloads, reload_files};
+use self::reloads::Reloads;
 use crate::args;
 use crate::commands::bucket::linked;
 use crate::commands::retention::{retention, summary};
@@ -100,7 +100,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
                 never = &mut watch => match never {},
-                cause = reloads.wait() => reload_files(cause, &args, &node, &http, status),
+                cause = reloads.wait() => reloads.reload(cause, &args, &node, &http, status),
                 _ = stop.wait() => {
                     http.shutdown(SHUTDOWN).await;
                     node.shutdown(SHUTDOWN).await?;
@@ -115,7 +115,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         tokio::select! {
             biased;
             error = &mut roles => break Err(error),
-            cause = reloads.wait() => reload_files(cause, &args, &node, &http, status),
+            cause = reloads.wait() => reloads.reload(cause, &args, &node, &http, status),
             _ = stop.wait() => break Ok(()),
         }
     };

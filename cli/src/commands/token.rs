@@ -14,7 +14,7 @@ pub(crate) fn run(args: &args::Token, status: Status) -> Result<Exit> {
     let path = file.display();
     if tokens::add(&token, file)? {
         status.tell(format_args!(
-            "added a token to {path}: `netchan serve` accepts it after SIGHUP, beside the tokens or the passphrase that were there"
+            "added a token to {path}: a node with this file accepts it within two seconds, beside the tokens or the passphrase that were there"
         ));
     } else {
         status.say(format_args!("wrote a token to {path}"));

@@ -1,14 +1,15 @@
 //! Gives a running node its tokens and certificates again, from the grants and the files as they are now.
 
 use std::future::pending;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use netchan::Node;
 use netchan::files::FileWatch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
-use super::{Settled, settle, tokens};
+use super::tokens::{LastRead, is_pipe};
+use super::{Settled, settle};
 use crate::args::{Command, Grant, Home};
 use crate::terminal::status::Status;
 
@@ -25,14 +26,6 @@ fn grants() -> Result<(Vec<Grant>, Option<PathBuf>)> {
     Ok((grants, config.path))
 }
 
-/// Reads the grants and all files with tokens again.
-///
-/// # Errors
-/// One is invalid. The tokens from before remain then.
-pub(crate) fn reload(node: &Node, home: &Home, warn: impl Fn(String)) -> Result<()> {
-    Ok(node.set_tokens(tokens::current(home, grants()?.0, warn)?)?)
-}
-
 fn certificate_files(home: &Home) -> impl Iterator<Item = &PathBuf> {
     [&home.tls.tls_cert, &home.tls.tls_key, &home.tls.tls_ca].into_iter().flatten()
 }
@@ -46,17 +39,16 @@ pub(crate) fn reload_certificates(node: &Node, home: &Home, status: Status) -> b
     node.reload_certificates().map_err(warn).is_ok()
 }
 
-/// A pipe can be read only once.
-fn is_pipe(file: &Path) -> bool {
-    file.exists() && !file.is_file()
-}
-
 /// Notices that the files with tokens, grants or certificates have changed.
 pub(crate) struct Changes {
     /// The files that the configuration file cannot change.
     fixed: Vec<PathBuf>,
-    /// The configuration file, and the files of the grants.
-    configured: Vec<PathBuf>,
+    config: Option<PathBuf>,
+    /// Those of the last valid configuration.
+    grants: Vec<Grant>,
+    /// Why the configuration is invalid now.
+    trouble: Option<anyhow::Error>,
+    last_read: LastRead,
     watch: FileWatch,
     looks: Interval,
 }
@@ -68,23 +60,49 @@ impl Changes {
         let fixed = certificates.chain(&home.token_file).cloned().chain(others).collect();
         let mut looks = interval(FileWatch::INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut changes = Changes { fixed, configured: Vec::new(), watch: FileWatch::new(Vec::new()), looks };
+        let mut changes = Changes {
+            fixed,
+            config: None,
+            grants: Vec::new(),
+            trouble: None,
+            last_read: LastRead::default(),
+            watch: FileWatch::new(Vec::new()),
+            looks,
+        };
         changes.start_over();
+        changes.last_read =
+            LastRead::of(changes.grants.iter().map(|grant| &grant.file).chain(&home.token_file));
         changes
     }
 
     /// Takes the files as they are now for known. Call it before reading them, so that no later change is missed.
     pub(crate) fn start_over(&mut self) {
-        // While the configuration file is invalid, the same files are watched.
-        if let Ok((grants, config)) = grants() {
-            self.configured = grants.into_iter().map(|grant| grant.file).chain(config).collect();
+        self.trouble = None;
+        match grants() {
+            Ok((grants, config)) => {
+                self.grants = grants;
+                self.config = config;
+            }
+            Err(error) => self.trouble = Some(error),
         }
-        let mut files = [&self.fixed[..], &self.configured].concat();
+        let granted = self.grants.iter().map(|grant| &grant.file);
+        let mut files: Vec<_> = self.fixed.iter().chain(granted).chain(&self.config).cloned().collect();
         // A reload would wait for the pipe.
         if files.iter().any(|file| is_pipe(file)) {
             files.clear();
         }
         self.watch = FileWatch::new(files);
+    }
+
+    /// Gives the node the tokens that the files have now.
+    ///
+    /// # Errors
+    /// The node refuses them. The tokens from before remain then.
+    pub(crate) fn reload(&mut self, node: &Node, home: &Home, warn: impl Fn(String)) -> Result<()> {
+        if let Some(error) = &self.trouble {
+            warn(format!("the grants from before remain valid: {error:#}"));
+        }
+        Ok(node.set_tokens(self.last_read.reload(home, &self.grants, warn)?)?)
     }
 
     /// Waits for a change. Cancel safe.
@@ -104,12 +122,19 @@ pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
     // A short command does not get here.
     sleep(FileWatch::INTERVAL).await;
     let mut changes = Changes::new(&home, []);
+    // The first reload only closes the gap since the start, whose warnings it would repeat.
+    let mut is_first = true;
     while !changes.watch.is_empty() {
-        // A sender warns of ended grants at its start, and `serve` at each reload.
-        if let Err(error) = reload(&node, &home, |_| {}) {
+        let warn = |warning| {
+            if !is_first {
+                status.warn(warning);
+            }
+        };
+        if let Err(error) = changes.reload(&node, &home, warn) {
             status.warn(format_args!("the tokens from before remain valid: {error:#}"));
         }
         reload_certificates(&node, &home, status);
         changes.wait().await;
+        is_first = false;
     }
 }

@@ -1,9 +1,10 @@
 //! Tokens in files, and the tokens that a node accepts.
 
+use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
@@ -112,8 +113,26 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
 
 /// Like [`accepted`], for either role.
 pub(super) fn of(role: Role, home: &Home, grants: &[Grant]) -> Result<Tokens> {
+    combine(home, grants, |file, grant| read_for(file, grant, role))
+}
+
+/// Like [`read`], with errors that name the grant.
+fn read_for(file: &Path, grant: Option<&Grant>, role: Role) -> Result<Vec<Vec<u8>>> {
+    let Some(grant) = grant else { return read(file, role) };
+    read(file, Role::Node).map_err(|error| {
+        let (grant, why) = (describe(grant), error.root_cause());
+        anyhow!("cannot read the file of {grant}, which must be a file with the token: {why}")
+    })
+}
+
+/// Gives the tokens of each file their rights. `tokens_in` gets no grant with the node's own file.
+fn combine(
+    home: &Home,
+    grants: &[Grant],
+    mut tokens_in: impl FnMut(&Path, Option<&Grant>) -> Result<Vec<Vec<u8>>>,
+) -> Result<Tokens> {
     let own = match (&home.token_file, &home.token) {
-        (Some(path), _) => read(path, role)?,
+        (Some(path), _) => tokens_in(path, None)?,
         (None, Some(token)) => vec![token.clone().into_bytes()],
         (None, None) => Vec::new(),
     };
@@ -128,9 +147,7 @@ pub(super) fn of(role: Role, home: &Home, grants: &[Grant]) -> Result<Tokens> {
         tokens = if index == 0 { tokens.main(token) } else { tokens.grant(token, netchan::Permissions::ALL) };
     }
     for grant @ Grant { may, channels, file } in grants {
-        let what =
-            || format!("cannot read the file of {}, which must be a file with the token", describe(grant));
-        for token in read(file, Role::Node).map_err(|error| anyhow!("{}: {}", what(), error.root_cause()))? {
+        for token in tokens_in(file, Some(grant))? {
             tokens = match channels {
                 Some(channels) => tokens.grant_on(token, *may, channels.as_str()),
                 None => tokens.grant(token, *may),
@@ -140,18 +157,46 @@ pub(super) fn of(role: Role, home: &Home, grants: &[Grant]) -> Result<Tokens> {
     Ok(tokens)
 }
 
-/// The tokens for a node that runs. A file that was deleted or emptied revokes its tokens, with a warning.
-///
-/// # Errors
-/// Another file cannot be read.
-pub(super) fn current(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Result<Tokens> {
-    let grants = in_effect(grants, &warn);
-    if !home.token_file.as_deref().is_some_and(is_revoked) {
-        return accepted(home, &grants);
+/// The tokens that each file of a running node had at the last reload. A file with a mistake keeps them, and holds up no other file.
+#[derive(Default)]
+pub(super) struct LastRead(HashMap<PathBuf, Vec<Vec<u8>>>);
+
+impl LastRead {
+    /// Begins with what these files have now.
+    pub(super) fn of<'a>(files: impl Iterator<Item = &'a PathBuf>) -> LastRead {
+        let regular = files.filter(|file| file.is_file());
+        LastRead(regular.filter_map(|file| Some((file.clone(), read(file, Role::Node).ok()?))).collect())
     }
-    warn("the node's own token is not in effect: its file is missing or empty".to_owned());
-    // A member of a cluster cannot do without a main token, so it gets one that nobody has.
-    accepted(&Home { token_file: None, token: Some(make()?), ..home.clone() }, &grants)
+
+    /// Reads all files again. One that was deleted or emptied revokes its tokens, with a warning.
+    ///
+    /// # Errors
+    /// A pipe cannot be read again.
+    pub(super) fn reload(&mut self, home: &Home, grants: &[Grant], warn: impl Fn(String)) -> Result<Tokens> {
+        let mut current = HashMap::new();
+        let tokens = combine(home, grants, |file, grant| {
+            let mut tokens = match read_for(file, grant, Role::Node) {
+                Ok(tokens) => tokens,
+                Err(_) if is_revoked(file) => {
+                    warn(not_in_effect(grant));
+                    Vec::new()
+                }
+                Err(error) if is_pipe(file) => return Err(error),
+                Err(error) => {
+                    warn(format!("the tokens that this file had before remain valid: {error:#}"));
+                    self.0.get(file).cloned().unwrap_or_default()
+                }
+            };
+            current.insert(file.to_owned(), tokens.clone());
+            // A member of a cluster cannot do without a main token, so it gets one that nobody has.
+            if grant.is_none() && tokens.is_empty() {
+                tokens.push(make()?.into_bytes());
+            }
+            Ok(tokens)
+        })?;
+        self.0 = current;
+        Ok(tokens)
+    }
 }
 
 /// Leaves out the revoked grants of a node that starts. If no token would be left, all stay, and fail to be read: the node would need none.
@@ -160,15 +205,19 @@ pub(crate) fn without_ended(home: &Home, grants: Vec<Grant>, warn: impl Fn(Strin
     if !has_own && grants.iter().all(|grant| is_revoked(&grant.file)) {
         return grants;
     }
-    in_effect(grants, warn)
+    let (revoked, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(|grant| is_revoked(&grant.file));
+    revoked.iter().for_each(|grant| warn(not_in_effect(Some(grant))));
+    left
 }
 
-fn in_effect(grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
-    let (revoked, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(|grant| is_revoked(&grant.file));
-    for grant in revoked {
-        warn(format!("{} is not in effect: the file is missing or empty", describe(&grant)));
-    }
-    left
+fn not_in_effect(grant: Option<&Grant>) -> String {
+    let what = grant.map_or_else(|| "the node's own token".to_owned(), describe);
+    format!("{what} is not in effect: the file is missing or empty")
+}
+
+/// A pipe can be read only once.
+pub(super) fn is_pipe(file: &Path) -> bool {
+    file.exists() && !file.is_file()
 }
 
 /// Returns true for a file that was deleted, or has no token.

@@ -293,3 +293,21 @@ fn a_node_and_its_receiver_follow_a_secret_that_is_swapped_without_a_signal() {
     far.send(&format!("{at}/logs/web --token second"), "two\n");
     assert_eq!(receiver.wait().success().lines(), ["one", "two"]);
 }
+
+#[test]
+fn a_mistake_in_one_file_holds_up_no_revocation_in_another() {
+    let dir = with_channels();
+    for file in ["spoilt", "revoked"] {
+        dir.run(&format!("token --file {file}")).success();
+        fs::copy(dir.path(file), dir.path(&format!("{file}.copy"))).unwrap();
+    }
+    fs::write(dir.path("c.toml"), "[defaults]\ngrant = ['read=spoilt', 'read=revoked']\n").unwrap();
+    let (mut node, at) = dir.serve("--config c.toml");
+    let mistakes = "sed -i 's/$/ alice/' spoilt; echo '[' >>c.toml; rm revoked";
+    node.signal("STOP");
+    assert!(dir.shell(mistakes).status().unwrap().success());
+    node.signal("CONT");
+    node.wait_for_line("read again");
+    dir.run(&format!("ls {at} --token-file spoilt.copy")).success();
+    dir.run(&format!("ls {at} --token-file revoked.copy")).code(1);
+}

@@ -5,7 +5,7 @@ use netchan::Node;
 
 use crate::args;
 use crate::http::HttpPort;
-use crate::settings::reload::{Changes, reload, reload_certificates};
+use crate::settings::reload::{Changes, reload_certificates};
 use crate::stop::Hangup;
 use crate::terminal::status::Status;
 
@@ -32,18 +32,27 @@ impl Reloads {
             }
         }
     }
-}
 
-/// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
-pub(super) fn reload_files(cause: &str, args: &args::Serve, node: &Node, http: &HttpPort, status: Status) {
-    http.reload(cause, &args.http, status);
-    if reload_certificates(node, &args.home, status) {
-        status.tell(format_args!("{cause}: the certificates were read again; new connections use them"));
-    }
-    match reload(node, &args.home, |warning| status.warn(warning)) {
-        Ok(()) => status.tell(format_args!(
-            "{cause}: the tokens were read again; connections whose token is gone are closed"
-        )),
-        Err(error) => status.warn(format_args!("{cause}: the tokens from before remain valid: {error:#}")),
+    /// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
+    pub(super) fn reload(
+        &mut self,
+        cause: &str,
+        args: &args::Serve,
+        node: &Node,
+        http: &HttpPort,
+        status: Status,
+    ) {
+        http.reload(cause, &args.http, status);
+        if reload_certificates(node, &args.home, status) {
+            status.tell(format_args!("{cause}: the certificates were read again; new connections use them"));
+        }
+        match self.changes.reload(node, &args.home, |warning| status.warn(warning)) {
+            Ok(()) => status.tell(format_args!(
+                "{cause}: the tokens were read again; connections whose token is gone are closed"
+            )),
+            Err(error) => {
+                status.warn(format_args!("{cause}: the tokens from before remain valid: {error:#}"))
+            }
+        }
     }
 }
