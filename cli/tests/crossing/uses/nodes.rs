@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Use, of};
 use crate::settings::{self, Setting, Source};
-use crate::table::operations;
+use crate::table::{Operation, operations};
 use crate::world::{Outcome, World, values_in};
 
 pub(super) const USES: &[Use] = &[
@@ -57,6 +57,21 @@ fn start_follower(world: &mut World) -> Outcome<String> {
     Ok(dir)
 }
 
+/// The path and curl's option for the body of a request for the channel `x`, which nothing in its form makes the node refuse.
+pub(super) fn valid_request(operation: &Operation) -> (String, String) {
+    let (query, body) = match operation.path.split('/').nth(2).unwrap_or_default() {
+        "key" => ("?key=ann", "1"),
+        "cursor" => ("?name=reader", r#"{"offset":"-1"}"#),
+        "records" => ("", r#"{"payload":"1"}"#),
+        "answers" => ("", r#"{"answers":[{"receipt":"1-0123456789abcdef","action":"done"}]}"#),
+        "jobs" => ("", ""),
+        _ => ("", "1"),
+    };
+    let has_body = ["PUT", "POST"].contains(&&*operation.method) && !body.is_empty();
+    let body = if has_body { format!("--json '{body}'") } else { String::new() };
+    (operation.path.replace("{channel}", "x") + query, body)
+}
+
 /// A follower refuses on each route of a channel, so that a proxy tries the owner.
 fn follow(world: &mut World) -> Outcome {
     start_follower(world)?;
@@ -64,18 +79,8 @@ fn follow(world: &mut World) -> Outcome {
     for operation in
         operations().iter().filter(|it| it.path.starts_with("/v1/") && it.path.ends_with("{channel}"))
     {
-        let (query, body) = match operation.path.split('/').nth(2).unwrap_or_default() {
-            "key" => ("?key=ann", "1"),
-            "cursor" => ("?name=reader", r#"{"offset":"-1"}"#),
-            "records" => ("", r#"{"payload":"1"}"#),
-            "answers" => ("", r#"{"answers":[{"receipt":"1-0123456789abcdef","action":"done"}]}"#),
-            "jobs" => ("", ""),
-            _ => ("", "1"),
-        };
-        let path = operation.path.replace("{channel}", "x");
-        let has_body = ["PUT", "POST"].contains(&&*operation.method) && !body.is_empty();
-        let body = if has_body { format!("--json '{body}'") } else { String::new() };
-        let said = world.shell.run(&format!("WEB=$OTHER http {} '{path}{query}' {body}", operation.method));
+        let (path, body) = valid_request(operation);
+        let said = world.shell.run(&format!("WEB=$OTHER http {} '{path}' {body}", operation.method));
         if !said.stderr.starts_with("503") {
             served.push(format!("{}: {}{}", operation.id, said.stdout, said.stderr));
         }

@@ -1,5 +1,6 @@
 //! Another user of the machine, who has no token and must get nothing from any kind of channel.
 
+use super::nodes::valid_request;
 use super::{Use, of};
 use crate::table::operations;
 use crate::world::{Outcome, World};
@@ -24,8 +25,8 @@ fn keep_out(world: &mut World) -> Outcome {
     let routes = operations().into_iter().filter(|it| it.path.ends_with("{channel}")).map(|operation| {
         let method =
             if operation.method == "HEAD" { "--head".to_owned() } else { format!("-X {}", operation.method) };
-        let path = operation.path.replace("{channel}", "x");
-        format!("curl -qfsS --noproxy '*' -m 60 {method} http://$WEB{path}")
+        let (path, body) = valid_request(&operation);
+        format!("curl -qfsS --noproxy '*' -m 60 {method} \"http://$WEB{path}\" {body}")
     });
     for line in commands.into_iter().chain(routes) {
         let done = world.shell.run_as_stranger(&format!("{}; {line}", addresses.trim()));
