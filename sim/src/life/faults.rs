@@ -106,7 +106,7 @@ impl Life {
                 disk.set_capacity(u64::MAX);
             }
             Fault::FailingDisk => {
-                machine.set_disk_failure(Some(any_failure()));
+                machine.set_disk_failure(Some(failure_for(machine)));
                 sleep(time).await;
                 machine.set_disk_failure(None);
             }
@@ -234,6 +234,15 @@ impl Life {
         self.ledger().freeze(time);
         freeze(time);
     }
+}
+
+/// Few disks have a journal when a fault comes, so half of those lose its next write or sync.
+fn failure_for(machine: Machine) -> Failure {
+    let failure = any_failure();
+    if machine.disk().contents("journal.0").is_some() && random(|rng| rng.pick(&[true, false])) {
+        return Failure { prefix: "journal", spared: 0, ..failure };
+    }
+    failure
 }
 
 pub(super) fn any_failure() -> Failure {

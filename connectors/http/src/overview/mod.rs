@@ -49,9 +49,19 @@ impl Overview {
         let selection = Selection::parse(query)?;
         let mut settings = Value::Null;
         if let Some(name) = selection.channel.as_ref().and_then(|name| ChannelName::new(name).ok()) {
-            client.require(Permissions::READ, &name)?;
-            if let Ok(found) = self.node.settings(format!("./{name}")).await {
-                settings = settings::json(&found.settings, found.content.as_ref());
+            match client.require(Permissions::READ, &name) {
+                Ok(()) => {
+                    settings = self
+                        .node
+                        .settings(format!("./{name}"))
+                        .await
+                        .ok()
+                        .map(|it| settings::json(&it.settings, it.content.as_ref()))
+                        .into()
+                }
+                Err(refusal) if client.is_signed() => return Err(refusal),
+                // Earlier releases answer a grant with empty lists.
+                Err(_) => {}
             }
         }
         let snapshot = self.snapshot.get().await.map_err(Refusal::unavailable)?;

@@ -77,7 +77,7 @@ impl Campaign {
 
 /// The last two aim at power cuts, whose losses meet some readers only seldom.
 static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--life", (0..100).chain([103, 123]), outcome));
+    LazyLock::new(|| Campaign::of("--life", (0..100).chain([143, 323]), outcome));
 
 /// NC-APP-010, NC-APP-011, NC-APP-014, NC-APP-015, NC-APP-032
 #[test]
