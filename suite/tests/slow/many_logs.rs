@@ -124,7 +124,8 @@ fn a_typed_worker_goes_on_beside_a_log_of_another_content<Rt: TestRuntime>() {
     let node = member::<Rt>(dir.path(), "a", None);
     send(&node, "jobs/bytes", &["k"]);
     drop(Rt::wait(|| node.sender("jobs/values").typed::<u8>().open()).unwrap());
-    send(&node, "jobs/values", &["A"]);
+    let encoded = Rt::wait(|| node.sender("jobs/values").encoded().open()).unwrap();
+    Rt::send(&encoded, NewRecord::new("A").key("A")).unwrap();
     let worker = Rt::wait(|| node.worker("jobs/*").all().follow(false).typed::<u8>().open()).unwrap();
     let job = Rt::wait(|| worker.next()).unwrap().unwrap();
     assert_eq!((job.value, job.channel().as_str()), (b'A', "jobs/values"));

@@ -131,6 +131,9 @@ impl Publisher {
     }
 
     /// As [`flush`](Self::flush), but it leaves the error for refused records to that.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: it only waits.
     #[doc(hidden)]
     pub fn settled(&self) -> Reached {
         self.flush().reporting(Reports::Nothing)

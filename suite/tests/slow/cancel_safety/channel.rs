@@ -223,6 +223,9 @@ impl<A: AsyncRuntime> Schedule<'_, A> {
             Some(publisher) if self.rng.bool() => {
                 self.fixture.counts.cut("Publisher::flush", when, publisher.flush()).await.ready()
             }
+            Some(publisher) if self.rng.bool() => {
+                self.fixture.counts.cut("Publisher::settled", when, publisher.settled()).await.ready()
+            }
             _ => self.fixture.counts.cut("Sender::flush", when, self.sender.flush()).await.ready(),
         };
         if let Some(flushed) = flushed {
