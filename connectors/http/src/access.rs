@@ -258,6 +258,10 @@ impl Client {
         self
     }
 
+    pub(crate) fn is_signed(&self) -> bool {
+        matches!(self.credential, Credential::Signed(_))
+    }
+
     /// The time until its token expires, if it needs that.
     pub(crate) fn time_left(&self) -> Duration {
         match (&self.credential, &self.public) {

@@ -60,7 +60,7 @@ impl Overview {
                         .into()
                 }
                 Err(refusal) if client.is_signed() => return Err(refusal),
-                // Earlier releases answer a grant with empty lists.
+                // A grant gets empty lists, so that the page can still show the node and say which right is missing.
                 Err(_) => {}
             }
         }
