@@ -80,7 +80,7 @@ test("the manual writes a whole record, and commits a cursor only after a comple
   expect(await read()).toBe('[{"item":"coffee"},{"item":"tea"},{"item":"cake"}]');
   expect(await read()).toBe("[]");
   // A record that is no JSON breaks the response off. Only a copy still gets one into this channel.
-  await run("printf '1\\nno JSON\\n2\\n' | netchan send raw/1; netchan copy 'raw/*' orders --append");
+  await run("printf '1\\nno JSON\\n2\\n' | netchan send raw/1; netchan copy 'raw/*' orders --all --append");
   await read();
   expect(JSON.parse(await run("netchan cursor ls orders --json")).offset).toBe(3);
 });
