@@ -14,7 +14,7 @@ pub const MOVED_LEN: usize = 6 + MOVED.len() + 30;
 /// Almost any bytes decode to some value in these codecs.
 const BINARY_CODECS: [&str; 3] = ["postcard", "messagepack", "cbor"];
 
-/// What a log demands of each new record. The default demands nothing.
+/// The demands that a log makes of each new record. The default demands nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// The log keeps the latest record of each key, so a record needs a key, and room for the header of a move.

@@ -142,7 +142,7 @@ pub(crate) fn differing(
     })
 }
 
-/// Whether the setting has the value that its node chooses for a new channel. A node that does not say so gives no reason to warn.
+/// Returns true if the setting has the value that its node chooses for a new channel. A node that does not say so gives no reason to warn.
 fn is_default(actual: &Description, setting: Setting) -> bool {
     actual.is_default(setting).unwrap_or(true)
 }

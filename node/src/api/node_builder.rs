@@ -463,7 +463,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// Whether the data directory forgets the [defaults](Self::defaults) that it keeps, so that only those of this node hold.
+    /// Has the data directory forget the [defaults](Self::defaults) that it keeps, so that only those of this node hold.
     /// [`start`](Self::start) refuses this for a node that only [borrows](Self::shared) the directory, with [`ErrorKind::Config`].
     pub fn reset_defaults(mut self, reset: bool) -> NodeBuilder<Rt> {
         self.settings.resets_defaults = reset;

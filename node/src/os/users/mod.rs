@@ -21,7 +21,7 @@ pub enum Stranger {
     Unknown(#[from] io::Error),
 }
 
-/// What a peer is told that does not count as this program's user.
+/// Returns the text of the refusal for a peer that does not count as this program's user.
 pub fn refusal_of_stranger(why: impl fmt::Display) -> String {
     format!(
         "this node has no token, so it serves only its own user, and {why}; give it a token, or the option `insecure`"

@@ -20,7 +20,7 @@ pub enum Queued {
     Append(Append, Option<BatchBuilder>),
 }
 
-/// What [`Outbox::sift`] has taken out.
+/// The records that [`Outbox::sift`] has taken out.
 #[derive(Debug, Default)]
 pub struct Sifted {
     /// Records, by the sequences that they had.
