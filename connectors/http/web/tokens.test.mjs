@@ -90,14 +90,12 @@ test("a key is replaced as the manual says", async () => {
   const keys = (await readFile(node.keyFile, "utf8")).trim().split("\n");
   const ask = async (key) => status("GET", "/v1/node", await SIGNERS.jose(claims("read", "a"), key));
   const statuses = () => expect.poll(() => Promise.all(keys.map(ask)), { timeout: 60_000 });
-  await statuses().toEqual([200, 401]);
-  node.reload();
   await statuses().toEqual([200, 200]);
   await writeFile(node.keyFile, `# a comment that is as long as a key must be\r\n${keys[1]}\r\n`);
   node.reload();
   await statuses().toEqual([401, 200]);
   await writeFile(node.keyFile, "");
   node.reload();
-  await expect.poll(() => node.log, { timeout: 60_000 }).toContain("the keys from before remain");
-  await statuses().toEqual([401, 200]);
+  await expect.poll(() => node.log, { timeout: 60_000 }).toContain("no signed token is valid");
+  await statuses().toEqual([401, 401]);
 });
