@@ -10,6 +10,7 @@ use netchan_http::{MetricsServer, Server, Service};
 use rustix::process::{Resource, getrlimit};
 
 use crate::args::{Http, Listen};
+use crate::settings::pipes::is_pipe;
 use crate::settings::tokens::{self, jwt_keys};
 use crate::terminal::status::Status;
 
@@ -99,6 +100,9 @@ impl HttpPort {
     pub(crate) fn reload(&self, cause: &str, args: &Http, status: Status) {
         if let Some(Err(error)) = self.service.as_ref().map(|service| reload_keys(args, service, status)) {
             status.warn(format_args!("{cause}: the keys from before remain valid: {error:#}"));
+        }
+        if [&args.http_cert, &args.http_key].into_iter().flatten().any(|file| is_pipe(file)) {
+            return;
         }
         if let Some(Err(error)) = self.server.as_ref().map(Server::reload_certificate) {
             status.warn(format_args!("{cause}: the certificate of --http remains as before: {error}"));

@@ -109,7 +109,7 @@ impl Config {
             Which::Platform(Some(path)) => (path, false),
             Which::Platform(None) | Which::None => return Ok(Config::default()),
         };
-        let text = match netchan::files::read_settings(&path) {
+        let text = match super::pipes::read_or_recall(&path, || netchan::files::read_settings(&path)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && !must => {
                 return Ok(Config { path: None, ..Config::default() });
             }

@@ -11,6 +11,7 @@ pub(crate) mod address;
 pub(crate) mod defaults;
 pub(crate) mod file;
 pub(crate) mod node;
+pub(crate) mod pipes;
 pub(crate) mod reload;
 pub(crate) mod tokens;
 

@@ -8,7 +8,8 @@ use netchan::Node;
 use netchan::files::FileWatch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
-use super::tokens::{LastRead, is_pipe};
+use super::pipes::is_pipe;
+use super::tokens::LastRead;
 use super::{Settled, settle};
 use crate::args::{Command, Grant, Home};
 use crate::terminal::status::Status;
@@ -39,8 +40,8 @@ pub(crate) fn reload_certificates(node: &Node, home: &Home, status: Status) -> b
     node.reload_certificates().map_err(warn).is_ok()
 }
 
-/// Notices that the files with tokens, grants or certificates have changed.
-pub(crate) struct Changes {
+/// The files with tokens, grants or certificates: notices their changes, and reads them again.
+pub(crate) struct WatchedFiles {
     /// The files that the configuration file cannot change.
     fixed: Vec<PathBuf>,
     config: Option<PathBuf>,
@@ -53,14 +54,13 @@ pub(crate) struct Changes {
     looks: Interval,
 }
 
-impl Changes {
+impl WatchedFiles {
     /// Watches the files of `home`, of the grants, and `others`.
-    pub(crate) fn new(home: &Home, others: impl IntoIterator<Item = PathBuf>) -> Changes {
-        let certificates = certificate_files(home).filter(|file| !is_pipe(file));
-        let fixed = certificates.chain(&home.token_file).cloned().chain(others).collect();
+    pub(crate) fn new(home: &Home, others: impl IntoIterator<Item = PathBuf>) -> WatchedFiles {
+        let fixed = certificate_files(home).chain(&home.token_file).cloned().chain(others).collect();
         let mut looks = interval(FileWatch::INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut changes = Changes {
+        let mut files = WatchedFiles {
             fixed,
             config: None,
             grants: Vec::new(),
@@ -69,10 +69,9 @@ impl Changes {
             watch: FileWatch::new(Vec::new()),
             looks,
         };
-        changes.start_over();
-        changes.last_read =
-            LastRead::of(changes.grants.iter().map(|grant| &grant.file).chain(&home.token_file));
-        changes
+        files.start_over();
+        files.last_read = LastRead::of(files.grants.iter().map(|grant| &grant.file).chain(&home.token_file));
+        files
     }
 
     /// Takes the files as they are now for known. Call it before reading them, so that no later change is missed.
@@ -86,23 +85,19 @@ impl Changes {
             Err(error) => self.trouble = Some(error),
         }
         let granted = self.grants.iter().map(|grant| &grant.file);
-        let mut files: Vec<_> = self.fixed.iter().chain(granted).chain(&self.config).cloned().collect();
-        // A reload would wait for the pipe.
-        if files.iter().any(|file| is_pipe(file)) {
-            files.clear();
-        }
-        self.watch = FileWatch::new(files);
+        let files = self.fixed.iter().chain(granted).chain(&self.config);
+        self.watch = FileWatch::new(files.filter(|file| !is_pipe(file)).cloned().collect());
     }
 
     /// Gives the node the tokens that the files have now.
     ///
     /// # Errors
-    /// The node refuses them. The tokens from before remain then.
+    /// The node refuses them. It then accepts no new token, but those that are gone from the files are revoked.
     pub(crate) fn reload(&mut self, node: &Node, home: &Home, warn: impl Fn(String)) -> Result<()> {
         if let Some(error) = &self.trouble {
             warn(format!("the grants from before remain valid: {error:#}"));
         }
-        Ok(node.set_tokens(self.last_read.reload(home, &self.grants, warn)?)?)
+        Ok(node.set_tokens_or_revoke(self.last_read.reload(home, &self.grants, warn)?)?)
     }
 
     /// Waits for a change. Cancel safe.
@@ -121,20 +116,20 @@ impl Changes {
 pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
     // A short command does not get here.
     sleep(FileWatch::INTERVAL).await;
-    let mut changes = Changes::new(&home, []);
+    let mut files = WatchedFiles::new(&home, []);
     // The first reload only closes the gap since the start, whose warnings it would repeat.
     let mut is_first = true;
-    while !changes.watch.is_empty() {
+    while !files.watch.is_empty() {
         let warn = |warning| {
             if !is_first {
                 status.warn(warning);
             }
         };
-        if let Err(error) = changes.reload(&node, &home, warn) {
-            status.warn(format_args!("the tokens from before remain valid: {error:#}"));
+        if let Err(error) = files.reload(&node, &home, warn) {
+            status.warn(format_args!("no new token is accepted: {error:#}"));
         }
         reload_certificates(&node, &home, status);
-        changes.wait().await;
+        files.wait().await;
         is_first = false;
     }
 }

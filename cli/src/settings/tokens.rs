@@ -12,6 +12,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use netchan::Tokens;
 use netchan_proto::token_file::{PREFIX, generated_in, is_generated, parse, replacing};
 
+use super::pipes::read_or_recall;
 use crate::args::{Grant, Home};
 
 /// The random bytes of a generated token.
@@ -30,13 +31,15 @@ pub(crate) fn make() -> Result<String> {
 }
 
 /// The contents of a file with tokens, which may be a pipe.
-pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
-    let mut contents = Vec::new();
-    File::open(path)?.take(MAX_FILE + 1).read_to_end(&mut contents)?;
-    if contents.len() as u64 > MAX_FILE {
-        return Err(io::Error::other(format!("it has more than {MAX_FILE} bytes")));
-    }
-    Ok(contents)
+fn contents(path: &Path) -> io::Result<Vec<u8>> {
+    read_or_recall(path, || {
+        let mut contents = Vec::new();
+        File::open(path)?.take(MAX_FILE + 1).read_to_end(&mut contents)?;
+        if contents.len() as u64 > MAX_FILE {
+            return Err(io::Error::other(format!("it has more than {MAX_FILE} bytes")));
+        }
+        Ok(contents)
+    })
 }
 
 /// The purpose for which a program reads its tokens.
@@ -138,10 +141,7 @@ fn combine(
     };
     let mut tokens = Tokens::new();
     if let Some(path) = home.token_file.clone() {
-        // A pipe can be read only once.
-        tokens = tokens.renew_with(move || {
-            if path.is_file() { read(&path, Role::Client).unwrap_or_default() } else { Vec::new() }
-        });
+        tokens = tokens.renew_with(move || read(&path, Role::Client).unwrap_or_default());
     }
     for (index, token) in own.iter().enumerate() {
         tokens = if index == 0 { tokens.main(token) } else { tokens.grant(token, netchan::Permissions::ALL) };
@@ -171,7 +171,7 @@ impl LastRead {
     /// Reads all files again. One that was deleted or emptied revokes its tokens, with a warning.
     ///
     /// # Errors
-    /// A pipe cannot be read again.
+    /// The system has no random numbers.
     pub(super) fn reload(&mut self, home: &Home, grants: &[Grant], warn: impl Fn(String)) -> Result<Tokens> {
         let mut current = HashMap::new();
         let tokens = combine(home, grants, |file, grant| {
@@ -181,7 +181,6 @@ impl LastRead {
                     warn(not_in_effect(grant));
                     Vec::new()
                 }
-                Err(error) if is_pipe(file) => return Err(error),
                 Err(error) => {
                     warn(format!("the tokens that this file had before remain valid: {error:#}"));
                     self.0.get(file).cloned().unwrap_or_default()
@@ -215,15 +214,10 @@ fn not_in_effect(grant: Option<&Grant>) -> String {
     format!("{what} is not in effect: the file is missing or empty")
 }
 
-/// A pipe can be read only once.
-pub(super) fn is_pipe(file: &Path) -> bool {
-    file.exists() && !file.is_file()
-}
-
 /// Returns true for a file that was deleted, or has no token.
 pub(crate) fn is_revoked(path: &Path) -> bool {
-    match path.metadata() {
-        Ok(file) => file.is_file() && contents(path).is_ok_and(|contents| parse(&contents) == Ok(Vec::new())),
+    match contents(path) {
+        Ok(contents) => parse(&contents) == Ok(Vec::new()),
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
 }

@@ -70,11 +70,42 @@ fn workers_need_no_right_for_the_channels_that_the_node_writes() {
 #[test]
 fn a_token_can_come_from_a_pipe() {
     let dir = with_channels();
-    let (mut node, mut stdin) = dir.spawn_piped("serve --listen 127.0.0.1:0 --token-file /dev/stdin");
+    fs::write(dir.path("reader"), "of a reader").unwrap();
+    let (mut node, mut stdin) =
+        dir.spawn_piped("serve --listen 127.0.0.1:0 --token-file /dev/stdin --grant read=reader");
     stdin.write_all(b"s3cret\n").unwrap();
     drop(stdin);
     let at = node.wait_until_serving();
-    TestDir::new().run(&format!("info {at}/logs/web --token s3cret")).success();
+    let info = |token: &str| TestDir::new().run(&format!("info {at}/logs/web --token {token}"));
+    info("s3cret").success();
+
+    // The other files are watched all the same.
+    fs::write(dir.path("reader"), "another").unwrap();
+    node.wait_for_line("read again");
+    info("another").success();
+    info("s3cret").success();
+}
+
+// NC-ADM-045
+#[test]
+fn a_refused_new_token_holds_up_no_revocation() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
+    let dir = with_channels();
+    let [own, reader] = ["the-token-of-the-owner", "the-token-of-a-reader"];
+    fs::write(dir.path("own"), own).unwrap();
+    fs::write(dir.path("reader"), reader).unwrap();
+    let mut node = dir.spawn("serve --listen 0.0.0.0:4747 --token-file own --grant read=reader");
+    node.wait_for_line("serving");
+    let info = |token: &str| TestDir::new().run(&format!("info 127.0.0.1:4747/logs/web --token {token}"));
+    info(reader).success();
+
+    fs::write(dir.path("reader"), "weak").unwrap();
+    assert!(node.wait_for_line("no new token is accepted").contains("could guess"));
+    info(reader).code(1);
+    info("weak").code(1);
+    info(own).success();
 }
 
 #[test]

@@ -209,6 +209,20 @@ impl AcceptedTokens {
         self.rights(all.find(|known| known.verify(side, hash, hash, None, &given))?)
     }
 
+    /// Leaves out the tokens that `wanted` lacks, or gives other rights. An `unknown` token takes the place of the main one.
+    pub(crate) fn still_in(&self, wanted: &Tokens, unknown: impl FnOnce() -> Vec<u8>) -> AcceptedTokens {
+        let wanted =
+            AcceptedTokens { main: wanted.main.clone(), granted: wanted.granted[..].into(), renewal: None };
+        let stays = |token: &Token| wanted.rights(token) == self.rights(token);
+        let main = match &self.main {
+            // A member of a cluster cannot do without a main token.
+            Some(main) if !stays(main) => Token::new(unknown()).ok(),
+            main => main.clone(),
+        };
+        let granted = self.granted.iter().filter(|(token, _)| stays(token)).cloned().collect();
+        AcceptedTokens { main, granted, renewal: self.renewal.clone() }
+    }
+
     /// The tokens that others could guess, with the words that name each to the operator.
     fn weak(&self) -> impl Iterator<Item = (&Token, String, Weakness)> {
         let main = self.main.iter().map(|token| (token, "the main token".to_owned()));

@@ -70,7 +70,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             if file.watch.has_changed()
                 && let Err(error) = runtime.reload_tokens(file)
             {
-                tracing::warn!(%error, "the tokens from before remain valid");
+                tracing::warn!(%error, "no new token is accepted");
             }
             Poll::Pending
         });
@@ -84,6 +84,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             // A member of a cluster cannot do without a main token.
             tokens.push(self.node().unknown_token());
         }
-        self.replace_tokens(file.with_others(&tokens))
+        self.replace_or_revoke_tokens(file.with_others(&tokens))
     }
 }

@@ -40,7 +40,15 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Ok(())
     }
 
-    pub(super) fn replace_tokens(&self, tokens: Tokens) -> Result<(), Error> {
+    /// For tokens from files, where a mistake in one must not keep a revoked token valid.
+    pub(crate) fn replace_or_revoke_tokens(&self, tokens: Tokens) -> Result<(), Error> {
+        self.replace_tokens(tokens.clone()).inspect_err(|_| {
+            let node = self.node();
+            node.replace_tokens(self.tokens.get().0.still_in(&tokens, || node.unknown_token()));
+        })
+    }
+
+    fn replace_tokens(&self, tokens: Tokens) -> Result<(), Error> {
         let tokens = tokens.check()?;
         if self.local_addr().is_some_and(is_reachable) {
             tokens.refuse_weak(Some(&self.tokens.get().0))?;

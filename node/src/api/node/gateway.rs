@@ -8,6 +8,7 @@ use netchan_store::Store;
 
 use super::Node;
 use crate::api::time_limit::RunInTime;
+use crate::core::tokens::Tokens;
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
 use crate::server::gateway::Gateway;
@@ -22,6 +23,15 @@ impl<Rt: Runtime> Node<Rt> {
             return Some(Permissions::ALL.into());
         }
         tokens.rights_of_bearer(&Token::new(token?).ok()?)
+    }
+
+    /// Like [`set_tokens`](Self::set_tokens), but if that fails, the tokens that `tokens` lacks are revoked all the same.
+    ///
+    /// # Errors
+    /// As `set_tokens`.
+    #[doc(hidden)]
+    pub fn set_tokens_or_revoke(&self, tokens: Tokens) -> Result<(), Error> {
+        self.0.replace_or_revoke_tokens(tokens)
     }
 
     /// Returns true if the node has a bucket, which it cannot use while another program holds the data directory.
