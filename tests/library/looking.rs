@@ -24,6 +24,30 @@ async fn visit(dir: &Path, after: Duration) -> Node {
 
 // NC-DSK-171
 #[tokio::test]
+async fn a_node_that_is_not_shared_applies_limits_only_once_it_sends() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = visit(dir.path(), Duration::ZERO).await;
+    node.create("old", Settings::default().max_age(Some(DAY))).await.unwrap();
+    node.sender("old").open().await.unwrap().append(["old"]).await.unwrap();
+    node.shutdown(DAY).await.unwrap();
+
+    for (sends, left) in [(false, 1), (true, 0)] {
+        let store = StoreOptions { clock: Arc::new(Later(10 * DAY)), ..StoreOptions::default() };
+        let node = Node::builder().data_dir(dir.path()).store(store).start().await.unwrap();
+        let mut receiver = node.receiver("old").from(Start::Earliest).open().await.unwrap();
+        receiver.recv().await.unwrap();
+        if sends {
+            node.sender("other").open().await.unwrap();
+        }
+        node.shutdown(DAY).await.unwrap();
+        let node = visit(dir.path(), 10 * DAY).await;
+        assert_eq!(node.info("old").await.unwrap().records(), left);
+        node.shutdown(DAY).await.unwrap();
+    }
+}
+
+// NC-DSK-171
+#[tokio::test]
 async fn a_reader_deletes_nothing_and_a_sender_applies_the_limits_of_its_channel() {
     let dir = tempfile::tempdir().unwrap();
     let names = ["read", "sealed", "sent"];

@@ -558,6 +558,8 @@ impl<Rt: Runtime> Node<Rt> {
         let (runtime, stream) = (Arc::clone(&self.0), Rt::from_stream(stream));
         Rt::try_run(async move {
             let stream = stream.map_err(|error| Error::new(ErrorKind::Io, error.to_string()))?;
+            let serving = Arc::clone(&runtime);
+            Rt::spawn_blocking(move || serving.begin_upkeep()).await?;
             match runtime.serve_stream(stream, side).await? {
                 DisconnectReason::Eof | DisconnectReason::Connection(ConnectionError::Closed) => Ok(()),
                 DisconnectReason::Connection(
@@ -595,6 +597,8 @@ impl<Rt: Runtime> Node<Rt> {
                 let what = "dial() works only in the program that holds the data directory";
                 return Err(Error::new(ErrorKind::Locked, what));
             }
+            let serving = Arc::clone(&runtime);
+            Rt::spawn_blocking(move || serving.begin_upkeep()).await?;
             let calling = DialOut::new(&runtime.node(), remote.to_string(), runtime.runtime().timer().now());
             let way = runtime.connector(Some(remote))?;
             let error =

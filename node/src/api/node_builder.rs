@@ -105,8 +105,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// such as `netchan serve` waits, and its handles and its port go on through that program. It keeps the directory during
     /// [`Node::dial`] and `serve_stream`, and while a sender lives that has asked about its [receivers](crate::Sender::receivers).
     ///
-    /// Unless such a node [listens](Self::listen), it deletes nothing from a channel that is only read, and so can look into a backup. The
-    /// limits of a channel apply once it has a sender or a worker, or its settings are changed.
+    /// A node that only reads deletes nothing, and so can look into a backup. A shared node that does not [listen](Self::listen) applies the
+    /// limits of a channel once that has a sender or a worker, or new settings. Any other node applies all limits once it sends or serves.
     ///
     /// On Windows, `start` refuses this setting, [`guest`](Self::guest) and [`standby`](Self::standby) with [`ErrorKind::Config`].
     pub fn shared(mut self, shared: bool) -> NodeBuilder<Rt> {

@@ -296,6 +296,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         if route.is_here() && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
             let (content, settings) = (self.content.clone(), self.settings.clone());
+            let runtime = Arc::clone(&self.runtime);
             let log = Rt::spawn_blocking(move || {
                 let log = match self.create {
                     true => {
@@ -309,6 +310,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     false => node.existing_log(&name),
                 }?;
                 check_protection(&log, &settings.required()).map_err(|error| error.of(&name))?;
+                runtime.begin_upkeep();
                 log.begin_changes();
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {
                     Some((Err(error), trust)) if !trust || log.content().is_some() => Err(error),

@@ -123,8 +123,8 @@ impl Settings {
         if let Some(limit) = self.max_cursors {
             store.cursors().set_limit(limit);
         }
-        // Any other node is a visitor like `netchan recv`, and its directory may be a backup.
-        if !self.shared || self.standby || self.listen.is_some() || self.bucket.is_some() {
+        // Any other node may only read, like `netchan recv`, and its directory may be a backup.
+        if self.standby || self.listen.is_some() || self.bucket.is_some() || self.data_dir.is_none() {
             store.apply_time_limits();
         } else {
             store.spare_unchanged_logs();
@@ -373,6 +373,15 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Like [`find`](Self::find), but also `None` for a node that has no data directory or has stopped.
     pub(crate) async fn other_holder(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
         if self.has_storage() && !self.is_closing() { self.find().await } else { Ok(None) }
+    }
+
+    /// A node with a directory of its own applies the limits of all channels once it sends or serves. Blocks.
+    pub(crate) fn begin_upkeep(&self) {
+        if !self.settings.shared
+            && let Some(store) = self.node().served_store()
+        {
+            store.apply_time_limits();
+        }
     }
 
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
