@@ -265,12 +265,14 @@ class CallerBase(Handle[CallerSession]):
         create: bool = True,
         settings: Settings | None = None,
         json: bool = False,
+        encoded: bool = False,
         **options: Unpack[Options],
     ) -> None:
         """Call the workers of `group` on `HOST:PORT/NAME`. With `create`, a missing channel is created.
 
         With `in_memory` the node does not store the jobs: calls are faster, but fail with the connection.
         A new channel gets `settings`. With `json`, jobs and results are values that are sent as JSON.
+        `encoded` states that jobs are in the channel's binary codec; without it, such a channel refuses them.
         """
         self._json = json
         endpoint = Endpoint(target, options)
@@ -285,6 +287,7 @@ class CallerBase(Handle[CallerSession]):
                 create=create,
                 settings=settings,
                 json=json,
+                encoded=encoded,
             )
 
         self._attach(endpoint, session(), renew=session)

@@ -11,6 +11,7 @@ from .connection import Connection
 from .fields import encode_channel, encode_cursor
 from .frames import Frame, Numbers, PublishOpened, Type, unexpected
 from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
+from .rules import NOT_ENCODED, needs_encoding
 from .settings import Settings, checked, encode_opening, encode_required
 from .stream import WINDOW, Stream
 
@@ -43,10 +44,12 @@ class CallerSession(MessageSession):
         create: bool = False,
         settings: Settings | None = None,
         json: bool = False,
+        encoded: bool = False,
     ) -> None:
         super().__init__(identity, json)
         self._opening = struct.pack("<Q", WINDOW) + encode_channel(channel) + encode_cursor(group)
         self._in_memory = in_memory
+        self._encoded = encoded
         self._count = 0
         self._unsent: OrderedDict[int, Call] = OrderedDict()
         self._sent: dict[int, Call] = {}
@@ -93,6 +96,8 @@ class CallerSession(MessageSession):
         return None if self._requests else Stream(connection, Type.CALL, self._opening, WINDOW)
 
     def _on_opened(self, stream: Stream, now: float) -> None:
+        if needs_encoding(self._content) and not self._encoded:  # the node cannot tell (NC-PUB-066)
+            raise Refused(Code.CONTENT, NOT_ENCODED)
         if self._lost_streams:
             stream.output += encode(Kind.BACK, self._identity, self._lost_streams)
 

@@ -13,6 +13,8 @@ from .keys import partition_of
 NEEDS_KEY, LIMITS_KEY, JSON, ENCODED = 1, 2, 4, 8
 MAX_KEY = 1024
 MAX_DEPTH = 128
+NOT_ENCODED = "the channel has binary, compressed or encrypted values; for such bytes, use encoded=True"
+_BINARY_CODECS = ("postcard", "messagepack", "cbor")
 _MOVED_LENGTH = 49
 _STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
 _BRACKET = re.compile(r"[][{}]")
@@ -33,7 +35,7 @@ class Rules(NamedTuple):
         if not record.payload and record.is_deletion:
             return None
         if self.flags & ENCODED:
-            why = "the channel has binary, compressed or encrypted values; for such bytes, use encoded=True"
+            why = NOT_ENCODED
         elif self.flags & JSON and not _is_json(record.payload, is_parsed):
             why = f"the channel needs JSON, and the payload is not one value of at most {MAX_DEPTH} levels"
         return Refused(Code.CONTENT, why) if why else None
@@ -52,6 +54,11 @@ class Rules(NamedTuple):
         if self.partitions and (right := partition_of(key, self.partitions)) != self.partition:
             return f"the key belongs to partition {right}, not to partition {self.partition}"
         return None
+
+
+def needs_encoding(content: str | None) -> bool:
+    """Return true if a channel with this content has the rule `ENCODED`."""
+    return content is not None and (content in _BINARY_CODECS or "+" in content)
 
 
 def _refuse_constant(name: str) -> NoReturn:
