@@ -49,6 +49,8 @@ pub enum Sends {
     Values,
     /// Another log has them. That may have stored them before it had rules, and its copy must still get past them.
     Copies,
+    /// As [`Copies`](Self::Copies), but that log is not the same partition, so nobody has sorted its keys for this one.
+    UnsortedCopies,
 }
 
 /// The rule that a record breaks.
@@ -108,7 +110,9 @@ impl PayloadRule {
     #[must_use]
     pub fn for_sender(self, sends: Sends) -> PayloadRule {
         match (self, sends) {
-            (_, Sends::Copies) | (PayloadRule::Encoded, Sends::Values) => PayloadRule::Any,
+            (_, Sends::Copies | Sends::UnsortedCopies) | (PayloadRule::Encoded, Sends::Values) => {
+                PayloadRule::Any
+            }
             _ => self,
         }
     }
@@ -140,8 +144,12 @@ impl Rules {
     /// The rules that hold for such a sender.
     #[must_use]
     pub fn for_sender(self, sends: Sends) -> Rules {
-        let limits_key = self.limits_key && sends != Sends::Copies;
-        Rules { limits_key, payload: self.payload.for_sender(sends), ..self }
+        let payload = self.payload.for_sender(sends);
+        match sends {
+            Sends::Bytes | Sends::Values => Rules { payload, ..self },
+            Sends::UnsortedCopies => Rules { payload, limits_key: false, ..self },
+            Sends::Copies => Rules { payload, limits_key: false, partition: None, ..self },
+        }
     }
 
     /// Checks a record.

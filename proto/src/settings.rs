@@ -2,6 +2,7 @@
 //!
 //! This module defines them and their encoding; the store applies them.
 
+mod copies;
 mod protection;
 
 use std::fmt;
@@ -479,6 +480,11 @@ impl Settings {
     pub fn only_if_new(mut self) -> Settings {
         self.0.iter_mut().for_each(|entry| entry.only_if_new = true);
         self
+    }
+
+    /// Removes the value of a setting if it is a mere default.
+    pub(crate) fn remove_default(&mut self, setting: Setting) {
+        self.0.retain(|entry| entry.setting != setting || !entry.only_if_new);
     }
 
     /// The values that a sender with these settings requires of an existing channel.

@@ -109,6 +109,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
                 "{text}: netchan restore --take-over. In a drill, serve without --bucket, or with --config none"
             )
         }
+        // The text comes from the channel's node, which does not know the options of its senders.
+        (ErrorKind::Partitioned { count }, _) => text.replace(
+            &format!("with {count} partitions"),
+            &format!("with `netchan send --partitions {count}`"),
+        ),
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
         (ErrorKind::Damaged, _) if error.why() == Some(ErrorCause::DamagedObject) => {
             format!(

@@ -11,11 +11,12 @@ use super::units::duration_or_zero;
 const COPY_HELP: &str = "\
 What is copied:
   Payloads, keys, headers, event times, and the codec of typed values. As its own time a record gets the time at which it is copied. A channel that still has its first record \
-gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. Settings are not \
-copied: a new channel gets those of the options, and an existing one keeps its own. The copy is refused if those protect less.
+gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. A new \
+channel gets FROM's --keys, its --queue and the durability sync if FROM has that, except with --all. Options override these, and give it other \
+settings. An existing channel keeps its own, and the copy is refused if those protect less than the options.
 
 What is not copied:
-  Cursors, and how far senders got. A sender that changes to the copy (`send --resume`, `send --follow`, a program with a producer ID) begins \
+  Limits, holds, an expiry, cursors, and how far senders got. A sender that changes to the copy (`send --resume`, `send --follow`, a program with a producer ID) begins \
 anew there, so that its earlier records are in the copy twice. To move a channel with all of that, copy the data directory while no program has it \
 open.
 

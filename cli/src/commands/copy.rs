@@ -139,6 +139,14 @@ async fn copy_whole(
     }
     let count = Partitions::new(u16::try_from(count)?)?;
     wait_for_node(&nodes.destination, &to, args, status).await?;
+    let source = kept_settings::describe(&nodes.source, &from, Some(count.get())).await?;
+    let protected = settings.for_copy_of(&source.settings, &to.name.with_partition(0)?);
+    // The next two steps tell whether a refusal matters. But they must not create the channel without the protection of its source.
+    if let Err(error) = nodes.destination.create(to.to_string(), protected.partitions(Some(count))).await
+        && error.is_retryable()
+    {
+        return Err(error.into());
+    }
     kept_settings::apply(&nodes.destination, &to, &args.keeping, Some(count.get()), status).await?;
     nodes.destination.create(to.to_string(), Settings::default().partitions(Some(count))).await?;
     let mut args = args.clone();

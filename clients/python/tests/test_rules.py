@@ -1,19 +1,24 @@
 """Records that a channel refuses, with a real node."""
 
+import os
+import socket
+import struct
 from typing import Any
 
 import pytest
-from conftest import Node, payloads, read
+from conftest import Node, background, payloads, read
 from scripted import LOG, Scripted
 
 import netchan
 from netchan import Code, NewRecord, Settings
 from netchan.core.batch import decode_record, encode_record, split
-from netchan.core.fields import RULES
+from netchan.core.connection import Connection
+from netchan.core.fields import CONTENT, RULES
 from netchan.core.frames import Type
 from netchan.core.keys import partition_of
 from netchan.core.publisher import PublisherSession
 from netchan.core.rules import ENCODED, JSON, Rules
+from netchan.core.sender import SenderSession
 
 
 def test_a_refused_record_ends_neither_its_sender_nor_its_neighbours(api: Any, target: str) -> None:
@@ -65,13 +70,42 @@ def test_a_rule_that_is_newer_than_a_sender_fails_only_its_record(api: Any, node
     assert payloads(read(target)) == [b"0", b"1", b"2", b"3"]
 
 
-def test_a_partition_with_an_index_names_the_partition_of_a_foreign_key(api: Any, target: str) -> None:
-    api.Sender(target, settings=Settings(keys="indexed", partitions=2)).__enter__().close()
+def test_a_partition_names_the_partition_of_a_foreign_key(api: Any, target: str) -> None:
+    api.Sender(target, settings=Settings(partitions=2)).__enter__().close()
     right = partition_of(b"ann", 2)
     with api.Sender(f"{target}@{1 - right}") as sender:
         with pytest.raises(netchan.Refused, match=f"belongs to partition {right}"):
             sender.send("1", key="ann")
         sender.send("no key")
+
+
+def declare(node: Node, target: str, content: bytes) -> None:
+    """Create a channel as a typed sender in Rust does."""
+    session = SenderSession(target.partition("/")[2], os.urandom(16))
+    session._opening += struct.pack("<HH", CONTENT, len(content)) + content
+    with socket.create_connection(("127.0.0.1", node.port)) as stream:
+        session.connected(Connection(0, os.urandom(12) + bytes(4), os.urandom(16)))
+        while not session.accepted:
+            session.check()
+            stream.sendall(session.transmit(0))
+            session.receive(stream.recv(65_536), 0)
+
+
+@pytest.mark.parametrize("content", [b"postcard", b"json+lz4"])
+def test_a_channel_of_binary_values_takes_only_encoded_jobs(
+    api: Any, node: Node, target: str, content: bytes
+) -> None:
+    """NC-PUB-066"""
+    declare(node, target, content)
+    with pytest.raises(netchan.Refused, match="encoded=True") as raised, api.Caller(target) as caller:
+        caller.call("plain", timeout=10)
+    assert raised.value.code == Code.CONTENT
+    with netchan.Worker(target) as worker, api.Caller(target, encoded=True) as caller:
+        working = background(worker.run, lambda job: job.payload)
+        assert caller.call(b"\x07") == b"\x07"
+        worker.stop()
+        working.result()
+    assert payloads(read(target)) == [b"\x07"]
 
 
 def test_payloads_are_judged_as_the_node_does() -> None:

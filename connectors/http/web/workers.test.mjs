@@ -79,8 +79,9 @@ test("the manual writes a whole record, and commits a cursor only after a comple
   await run(sh[0] + sh[1]);
   expect(await read()).toBe('[{"item":"coffee"},{"item":"tea"},{"item":"cake"}]');
   expect(await read()).toBe("[]");
-  // A record that is no JSON breaks the response off. Only a copy still gets one into this channel.
-  await run("printf '1\\nno JSON\\n2\\n' | netchan send raw/1; netchan copy 'raw/*' orders --all --append");
+  // A record that is no JSON breaks the response off. Results are stored unchecked, and a copy passes them on.
+  await run("netchan copy orders jobs; netchan work jobs --no-follow -- sed 's/.*tea.*/no JSON/'");
+  await run("netchan copy jobs.results orders --append");
   await read();
   expect(JSON.parse(await run("netchan cursor ls orders --json")).offset).toBe(3);
 });

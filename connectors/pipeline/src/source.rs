@@ -5,8 +5,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, Epoch, Error, ErrorKind, Event, Holder, LogId, Node, Offset,
-    PatternReceiver, Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio,
+    ChannelName, ChannelPositions, Content, Epoch, Error, ErrorKind, Event, Holder, LogId, Node, Offset,
+    PatternReceiver, Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio, lane,
 };
 
 use crate::selection::Selection;
@@ -88,6 +88,18 @@ impl Source {
             kind: Kind::Pattern { receiver, channel: None, holder: None },
             has_trailing_cursor: selection.trailing_cursor.is_some(),
         })
+    }
+
+    /// Returns the content of the log of the last record. `common` tells that of all logs, if the receiver of a pattern does not know it.
+    pub(crate) async fn content(
+        &mut self,
+        log: LogId,
+        common: impl Future<Output = Result<Option<Content>, Error>>,
+    ) -> Result<Option<Content>, Error> {
+        match &mut self.kind {
+            Kind::Channel { receiver, .. } => lane::content_of(receiver).await,
+            Kind::Pattern { receiver, .. } => lane::content_in(receiver, log, common).await,
+        }
     }
 
     /// Waits for up to `most` records, or for whatever comes in their place. Events are returned only while no record is at hand.

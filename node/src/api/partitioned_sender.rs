@@ -78,7 +78,7 @@ impl<Rt: Handles, S> PartitionedSender<Rt, S> {
         PartitionedSender { of: Arc::new(self.of.refusing_bytes()), handles: PhantomData }
     }
 
-    /// The sender into one partition, whatever the keys. Use it for what concerns a single log, for instance
+    /// The sender into one partition, which refuses the keys of the others. Use it for what concerns a single log, for instance
     /// its producer, receivers and events.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl<Rt: Handles> PartitionedSender<Rt, Sender> {
         self.of.choose(&record).try_send(record)
     }
 
-    /// Sends a record into this partition, whatever its key.
+    /// Sends a record into this partition, which refuses a key of another one.
     ///
     /// # Errors
     /// Like [`Sender::send`], and [`ErrorKind::Config`](crate::ErrorKind::Config) if there is no partition with this number.
@@ -206,7 +206,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
         self.of.choose(&record).try_send(record).map(blocking::Sent::from)
     }
 
-    /// Sends a record into this partition, whatever its key.
+    /// Sends a record into this partition, which refuses a key of another one.
     ///
     /// # Errors
     /// Like [`blocking::Sender::send`], and [`ErrorKind::Config`](crate::ErrorKind::Config) if there is no partition with this number.

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use netchan_proto::{ChannelName, Holder, Position, RecordBatch, Start};
+use netchan_proto::{ChannelName, Holder, LogId, Position, RecordBatch, Start};
 
 #[cfg(doc)]
 use crate::api::PatternBuilder;
@@ -260,6 +260,11 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// Returns what the payloads of the logs that were opened so far have in common.
     pub(super) fn payloads(&mut self) -> Payloads {
         self.driver().payloads()
+    }
+
+    /// Returns what the payloads of one log are, while it is being read.
+    pub(super) fn payloads_of(&mut self, log: LogId) -> Option<Payloads> {
+        self.driver().payloads_of(log)
     }
 
     fn driver(&mut self) -> &mut PatternDriver<Rt> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use netchan_proto::{ChannelName, Holder, Instant, NodeId, Pattern, Position, RecordBatch, Start};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Position, RecordBatch, Start};
 
 use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, Received};
@@ -170,6 +170,15 @@ impl<Rt: Runtime> PatternDriver<Rt> {
             PatternDriver::One(driver) => driver.machine.payloads.clone(),
             PatternDriver::All(driver) => {
                 driver.machine.machines().fold(Payloads::Undecided, |all, (_, core)| all.and(&core.payloads))
+            }
+        }
+    }
+
+    pub(crate) fn payloads_of(&mut self, log: LogId) -> Option<Payloads> {
+        match self {
+            PatternDriver::One(driver) => driver.machine.payloads_of(log),
+            PatternDriver::All(driver) => {
+                driver.machine.machines().find_map(|(_, core)| core.payloads_of(log))
             }
         }
     }

@@ -186,13 +186,10 @@ impl State {
 
     /// Derives the rules for keys from the index and the retention. To be called when one of them has changed.
     pub(super) fn update_key_rules(&mut self) {
-        let has_index = self.recent.is_some();
-        // Lookups, conditions and workers by key rely on a key's partition. Other channels leave the choice to their senders.
-        let partition = if has_index || self.retention.is_queue() { self.partition } else { None };
         let rules = Rules {
             needs_key: self.retention.is_latest(),
-            limits_key: has_index,
-            partition,
+            limits_key: self.recent.is_some(),
+            partition: self.partition,
             ..Rules::default()
         };
         self.key_rules = (!rules.is_empty()).then_some(rules);

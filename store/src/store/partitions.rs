@@ -49,7 +49,7 @@ impl Channels {
             name.as_str().strip_prefix(base.as_str()).is_some_and(|rest| rest.starts_with('@'))
         };
         let mut partitions = self.by_name.range(first..).take_while(|(name, _)| is_partition(name));
-        partitions.find_map(|(_, channel)| channel.partitions.filter(|_| counts(channel)))
+        partitions.find_map(|(_, channel)| if counts(channel) { channel.partitions } else { None })
     }
 
     /// The error for opening a channel that does not exist, if its name belongs to a channel with partitions. Partitions that are being

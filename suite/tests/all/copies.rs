@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use netchan_pipeline::copy::{Collector, Copier, Event, Options};
 use netchan_pipeline::{Error, Selection};
-use netchan_tokio::{Before, ErrorKind, Node, Offset, Settings, Start};
+use netchan_tokio::{
+    Before, Durability, ErrorKind, Keys, LogOptions, NewRecord, Node, Offset, Retention, Settings, Start,
+};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
@@ -193,6 +195,62 @@ async fn each_copy_gets_a_codec_that_its_source_declares_later() {
         tokio::select! {
             () = way.run(&source, &hub, true, tell) => panic!("{way:?}: {:?}", told.try_recv()),
             arrived = timeout(PATIENCE, values_arrive) => arrived.unwrap(),
+        }
+    }
+}
+
+/// NC-HST-008
+#[tokio::test]
+async fn each_copy_is_refused_by_a_channel_of_another_type() {
+    for way in WAYS {
+        let dir = tempfile::tempdir().unwrap();
+        let (source, hub) = (start(dir.path(), "source").await, start(dir.path(), "hub").await);
+        send(&source, "x").await;
+        hub.sender("copy/app").json::<u8>().open().await.unwrap();
+        assert_eq!(way.once(&source, &hub).await, [Told::Failed(ErrorKind::Content)], "{way:?}");
+        assert_eq!(letters(&hub).await, "", "{way:?}");
+
+        hub.delete("copy/app").await.unwrap();
+        hub.sender("copy/app").typed::<u8>().open().await.unwrap();
+        assert_eq!(way.once(&source, &hub).await, [Told::Failed(ErrorKind::Content)], "{way:?}");
+
+        source.delete("app").await.unwrap();
+        let values = source.sender("app").typed::<u8>().open().await.unwrap();
+        values.send(&b'v').await.unwrap().durable().await.unwrap();
+        assert_eq!(way.once(&source, &hub).await, [Told::Copied(1)], "{way:?}");
+        assert_eq!(letters(&hub).await, "v", "{way:?}");
+    }
+}
+
+/// NC-HST-009
+#[tokio::test]
+async fn a_new_copy_has_the_protection_of_its_source_and_none_of_its_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let careless = Settings::default().durability(Durability::Os).max_records(Some(5));
+    let hub = Node::builder().data_dir(dir.path().join("hub")).listen("127.0.0.1:0").defaults("**", careless);
+    let hub = hub.token(dir.path().display().to_string()).start().await.unwrap();
+    let source = start(dir.path(), "source").await;
+    let queue = Settings::default().hold_cursors(Retention::QUEUE).max_bytes(Some(1 << 20));
+    let limited = Retention { max_records: Some(5), ..Retention::queue() };
+    let map = Retention { keep_records: Retention::LATEST, ..Retention::default() };
+    for way in [Way::Push, Way::Copier] {
+        for (settings, keys, retention) in
+            [(queue.clone(), Keys::Indexed, limited), (Settings::default(), Keys::Latest, map)]
+        {
+            let sender = source.sender("app").settings(settings.keys(keys)).open().await.unwrap();
+            sender.append([NewRecord::new("1").key("ann")]).await.unwrap();
+            assert_eq!(way.once(&source, &hub).await, [Told::Copied(1)], "{way:?}");
+            let copy = hub.settings("copy/app").await.unwrap().settings;
+            let options = copy.apply_to(&LogOptions::default());
+            assert_eq!(copy.key_mode(), Some(keys), "{way:?}");
+            assert_eq!((options.durability, options.retention), (Durability::Sync, retention), "{way:?}");
+
+            // An existing channel need not have it.
+            hub.delete("copy/app").await.unwrap();
+            hub.create("copy/app", Settings::default()).await.unwrap();
+            assert_eq!(way.once(&source, &hub).await, [Told::Copied(1)], "{way:?}");
+            hub.delete("copy/app").await.unwrap();
+            source.delete("app").await.unwrap();
         }
     }
 }

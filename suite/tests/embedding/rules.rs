@@ -92,9 +92,8 @@ fn flush_and_close_report_a_refused_record_that_nobody_has_waited_for() {
 
 /// NC-PUB-064
 #[test]
-fn a_partition_with_an_index_names_the_partition_of_a_foreign_key() {
+fn a_partition_names_the_partition_of_a_foreign_key() {
     row_of(&KINDS[1..2], async |cell| {
-        add_index(cell).await?;
         let sender = cell.sender().partitions(2).open().await?;
         let right = Partitions::new(2).unwrap().of_key(b"ann");
         let error = between(&sender.partition(1 - right)?, "0", keyed("ann", "9"), "1").await?;

@@ -33,7 +33,8 @@ fn collect(world: &mut World) -> Outcome {
 
 fn copy(world: &mut World) -> Outcome {
     let dir = world.fresh("copy");
-    let line = format!("netchan copy x y --to-data-dir {dir}");
+    // A copy that is a map would stop at the roll-back.
+    let line = format!("netchan copy x y --to-data-dir {dir} --keys indexed");
     across_roll_back(world, &line, &format!("all y --data-dir {dir}"))
 }
 

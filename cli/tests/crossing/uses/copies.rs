@@ -20,7 +20,13 @@ pub(super) const USES: &[Use] = &[
 
 fn copy(world: &mut World) -> Outcome {
     let name = world.fresh("copy");
-    world.copy_in_two_runs(&format!("netchan copy x {name}"), |world| world.check_channel(&name))?;
+    // The copy of a map stops at a gap, and says to begin anew.
+    let line = format!(
+        "netchan copy x {name} 2>said; code=$?
+         if grep -q 'delete it, and copy again' said; then netchan rm {name} --yes && netchan copy x {name}
+         else cat said >&2; (exit $code); fi"
+    );
+    world.copy_in_two_runs(&line, |world| world.check_channel(&name))?;
     if world.model.has_partitions {
         let (copied, original) = (world.records(&format!("all {name}@0"))?, world.records("all x@0")?);
         world.expect("the first partition", copied, original)?;

@@ -68,8 +68,8 @@ fn long_key(world: &mut World) -> Outcome {
 }
 
 fn foreign_key(world: &mut World) -> Outcome {
-    if !world.model.has_partitions || !world.model.has_index {
-        return Err(End::Senseless("only partitions with an index keep to their keys"));
+    if !world.model.has_partitions {
+        return Err(End::Senseless("only a partition has keys of its own"));
     }
     let other = 1 - netchan::Partitions::new(2).unwrap().of_key(b"ann");
     let record = world.draft("ann");

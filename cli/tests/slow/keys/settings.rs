@@ -31,6 +31,25 @@ fn an_index_is_added_shown_and_removed() {
 }
 
 #[test]
+fn a_copy_has_the_keys_of_its_source_unless_its_options_say_otherwise() {
+    let dir = TestDir::new();
+    put(&dir, "map --keys latest", "ann=1\n");
+    put(&dir, "parts --partitions 2 --keys indexed --queue", "ann=1\n");
+    for (words, name, keys) in [
+        ("map same", "same", "latest"),
+        ("map held --hold-cursors 1G", "held", "latest"),
+        ("map history --keys indexed", "history", "indexed"),
+        ("map recent --keep-age 30d", "recent", "indexed"),
+        ("parts spare --keep-age 30d", "spare@1", "indexed"),
+    ] {
+        let said = dir.run(&format!("copy {words}")).success().stderr;
+        assert!(!said.contains("not applied"), "{words}: {said}");
+        assert_eq!(json(&dir, &format!("info {name}"))["keys"], keys, "{words}");
+    }
+    assert_eq!(json(&dir, "info spare@0")["retention"]["queue"], true);
+}
+
+#[test]
 fn a_channel_with_the_latest_records_is_described_without_its_stored_minimum() {
     let dir = TestDir::new();
     let mut all = String::new();

@@ -91,9 +91,9 @@ async fn one_wrong_record_is_named_and_refuses_all() {
 
 /// NC-PUB-061
 #[tokio::test]
-async fn a_partition_with_an_index_names_the_partition_of_a_foreign_key() {
+async fn a_partition_names_the_partition_of_a_foreign_key() {
     let (site, count) = (Site::in_memory().await, netchan::Partitions::new(2).unwrap());
-    site.node.create("a", Settings::default().keys(Keys::Indexed).partitions(Some(count))).await.unwrap();
+    site.node.create("a", Settings::default().partitions(Some(count))).await.unwrap();
     let (right, body) = (count.of_key(b"ann"), json!({"key": "ann", "payload": "1"}).to_string());
     let text = site.call(&format!("{POST}@{}", 1 - right), &[], &body).await.is(409).text().await;
     assert!(text.contains(&format!("belongs to partition {right}")), "{text}");

@@ -7,8 +7,8 @@ use std::task::Poll;
 
 use netchan::lane::{self, Lane};
 use netchan::{
-    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, NodeId, Position,
-    ProducerId, Record, Sender, Settings, Start, Target,
+    AsRecord, ChannelName, ChannelPositions, Content, ErrorKind, Holder, LogId, NewRecord, Node, NodeId,
+    Position, ProducerId, Record, Sender, Settings, Start, Target,
 };
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,7 @@ pub struct Collector<'a> {
 
 impl<'a> Collector<'a> {
     /// Opens the destination through one node, to read through the other. Of `from`, only the target, `follows`, `patience` and `trailing_cursor` count. `settings`
-    /// are those of a destination that is created.
+    /// are those of a destination that is created. It gets none from the logs, which may differ and may appear later.
     ///
     /// # Errors
     /// The destination cannot be opened.
@@ -113,7 +113,7 @@ impl<'a> Collector<'a> {
     /// Copies records until the sources end and all are durable. Returns how many.
     ///
     /// # Errors
-    /// The destination has other records or fails, the cluster cannot be asked, or there are more than 1,024 logs at a time.
+    /// The destination has other records, refuses a record or fails, the cluster cannot be asked, or there are more than 1,024 logs at a time.
     ///
     /// # Cancel safety
     /// The next collector continues after the records that have reached the destination.
@@ -186,29 +186,29 @@ impl<'a> Collector<'a> {
                 }
             };
             let Some(at) = source.position_at(record.offset).filter(|at| at.log != own) else { continue };
+            // This goes first, since a lane learns the destination's content when it opens.
+            if !std::mem::replace(&mut self.is_declared, true) {
+                let to = self.destination.sender(self.to.to_string());
+                lane::declare(&self.sender, to, common_content(self.source, &self.from)).await?;
+            }
             if self.is_new(at.log) && self.add_lanes(&source, own).await? {
                 return Ok(false);
             }
-            if !std::mem::replace(&mut self.is_declared, true) {
-                self.declare_content().await?;
-            }
             let Some((_, channel, lane)) = self.lanes.get_mut(&at.log) else { continue };
-            let sent = match record.headers().get(FROM_NODE) {
-                // Two collectors would copy each other's copies for ever.
-                Some(_) if *channel == self.to.name => Ok(()),
-                Some(_) => lane.send(&record, at).await,
-                None => lane.send(&labelled(&record, channel), at).await,
+            let is_labelled = record.headers().get(FROM_NODE).is_some();
+            // Two collectors would copy each other's copies for ever.
+            if is_labelled && *channel == self.to.name {
+                continue;
+            }
+            if lane.copied() == 0 {
+                lane.compare(source.content(at.log, common_content(self.source, &self.from)), None).await?;
+            }
+            let sent = match is_labelled {
+                true => lane.send(&record, at).await,
+                false => lane.send(&labelled(&record, channel), at).await,
             };
             sent.or_else(|error| self.on_failed(at.log, error))?;
         }
-    }
-
-    /// Gives a new destination the content that all logs have in common.
-    async fn declare_content(&mut self) -> Result<()> {
-        // The collector's own receiver may not have opened all logs yet, and has opened others while they were empty.
-        let logs = self.source.receiver_of(&self.from.target).all().follow(false);
-        let content = async { Ok(lane::common_content(logs.open().await?).await) };
-        Ok(lane::declare(&self.sender, self.destination.sender(self.to.to_string()), content).await?)
     }
 
     /// Handles the lanes that have failed while they had nothing to send.
@@ -302,6 +302,13 @@ impl<'a> Collector<'a> {
             self.destination.receiver(self.to.to_string()).from(Start::Last(1)).follow(false).open().await?;
         Ok(last.recv().await?.is_none_or(|record| record.headers().get(FROM_NODE).is_some()))
     }
+}
+
+/// Returns the content that all logs have in common now.
+async fn common_content(node: &Node, from: &Selection) -> Result<Option<Content>, netchan::Error> {
+    // The collector's own receiver may not have opened all logs yet, and has opened others while they were empty.
+    let logs = node.receiver_of(&from.target).all().follow(false).open().await?;
+    Ok(lane::common_content(logs).await)
 }
 
 /// The record with the headers of its origin, if it has room for them.

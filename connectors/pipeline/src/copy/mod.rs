@@ -26,13 +26,20 @@
 
 mod collector;
 
+use std::time::Duration;
+
 use netchan::lane::{self, Arrival, Lane, Records, Stop};
 use netchan::{
-    ErrorKind, Keys, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+    Description, ErrorKind, Keys, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start,
+    Target,
 };
+use tokio::time::sleep;
 
 pub use self::collector::Collector;
 use crate::error::{Error, Result};
+
+/// The pause between two requests for the settings of a source whose node is away.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The options of a [`Copier`].
 #[derive(Clone, Debug)]
@@ -47,6 +54,8 @@ pub struct Options {
     /// Accepts a destination that has other records. Off by default.
     pub appends: bool,
     /// The settings of the destination, if that is created. An existing one must have their [protection](netchan::errors::Protection).
+    ///
+    /// Unless they say otherwise, a new one has its source's mode of keys, is a queue if that is one, and syncs if that does.
     pub settings: Settings,
 }
 
@@ -89,6 +98,7 @@ pub struct Copier<'a> {
     destination: Node,
     receiver: Receiver,
     log: LogId,
+    source: Description,
     /// The oldest records, or the gap before them, until they are copied.
     first: Option<Records>,
     sender: Sender,
@@ -119,17 +129,36 @@ impl<'a> Copier<'a> {
             Err(error) if !matches!(error.kind(), ErrorKind::Gap { .. }) => return Err(error.into()),
             first => Some(first),
         };
-        let Some(Position { log, .. }) = receiver.position() else {
+        let Some(position @ Position { log, .. }) = receiver.position() else {
             return Err(netchan::Error::new(
                 ErrorKind::NoChannel,
                 format!("{from}: there is no such channel"),
             )
             .into());
         };
-        let sender = destination.sender(to.to_string()).settings(options.settings.clone());
-        let sender = Lane::open_sender(sender, log).await?;
+        let source = loop {
+            match describe(source, from, position).await {
+                // The receiver would wait for the node too.
+                Err(why) if why.is_retryable() => {
+                    on_event(Event::Connection(netchan::Event::Lost { why, retry_in: RETRY_PAUSE }));
+                    sleep(RETRY_PAUSE).await;
+                }
+                described => break described?,
+            }
+        };
+        let settings = options.settings.for_copy_of(&source.settings, &to.name);
+        let sender = Lane::open_sender(destination.sender(to.to_string()).settings(settings), log).await?;
         let destination = destination.clone();
-        Ok(Copier { destination, receiver, log, first, sender, options, on_event: Box::new(on_event) })
+        Ok(Copier {
+            destination,
+            receiver,
+            log,
+            source,
+            first,
+            sender,
+            options,
+            on_event: Box::new(on_event),
+        })
     }
 
     /// Returns the sender of the destination, for its events, or to seal it. A record that is sent through it would count as a copied one.
@@ -147,7 +176,7 @@ impl<'a> Copier<'a> {
     /// The next copier continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<Copied> {
         let mut lane = Lane::resume(self.sender.clone(), self.log, Error::Unusable).await?;
-        lane.compare_contents(lane::content_of(&mut self.receiver)).await?;
+        lane.compare(lane::content_of(&mut self.receiver), Some(&self.source)).await?;
         if let Some(position) = lane.position() {
             self.receiver.seek(Start::Resume(position));
             self.first = None;
@@ -214,6 +243,17 @@ pub struct Copied {
     pub records: u64,
     /// The offset after the last one in the source.
     pub end: Offset,
+}
+
+/// Describes the log that a receiver of `from` has reached. Unlike a receiver, a request does not search the cluster.
+async fn describe(node: &Node, from: &Target, at: Position) -> Result<Description, netchan::Error> {
+    match node.settings(from.to_string()).await {
+        Err(error) if error.kind() == ErrorKind::NoChannel && from.remote.is_none() => {
+            let found = node.locate_position(from.to_string(), at).await?;
+            node.settings(found.target.to_string()).await
+        }
+        described => described,
+    }
 }
 
 fn event_of(arrival: Arrival) -> Event {

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::task::{Poll, ready};
 
-use netchan_proto::Content;
+use netchan_proto::{Content, LogId};
 
 use super::has_records;
 use crate::api::sender::Sender;
@@ -16,6 +16,19 @@ use crate::error::{Error, ErrorKind};
 /// Returns the content of the log that `receiver` has begun to read.
 pub async fn content_of<Rt: Runtime>(receiver: &mut Receiver<Rt>) -> Result<Option<Content>, Error> {
     Ok(receiver.payloads().await?.into_content())
+}
+
+/// Returns the content of a `log` that `receiver` is reading. A log that was empty when it was opened may have got one since, so
+/// `common` has to tell then.
+pub async fn content_in<Rt: Handles>(
+    receiver: &mut PatternReceiver<Rt>,
+    log: LogId,
+    common: impl Future<Output = Result<Option<Content>, Error>>,
+) -> Result<Option<Content>, Error> {
+    match receiver.payloads_of(log) {
+        None | Some(Payloads::Undecided) => common.await,
+        Some(payloads) => Ok(payloads.into_content()),
+    }
 }
 
 /// Returns the content of all `logs`, if they have the same. The receiver must not follow, since its end says that all were opened.

@@ -18,11 +18,12 @@ use std::task::Poll;
 
 use netchan_proto::batch::AtomicBatch;
 use netchan_proto::copy::{Progress, producer_id};
-use netchan_proto::rules::{PayloadRule, Sends};
-use netchan_proto::wire::Note;
-use netchan_proto::{AsRecord, Content, LogId, Offset, Position, RecordBatch, RecordRef};
+use netchan_proto::rules::{PayloadRule, Rules, Sends};
+use netchan_proto::settings::Setting;
+use netchan_proto::wire::{Description, Note};
+use netchan_proto::{AsRecord, Content, LogId, Offset, Partitions, Position, RecordBatch, RecordRef};
 
-pub use self::content::{common_content, content_of, declare};
+pub use self::content::{common_content, content_in, content_of, declare};
 pub(crate) use self::trail::Trail;
 use crate::api::sender::Sender;
 use crate::api::{Receiver, SenderBuilder};
@@ -94,15 +95,19 @@ impl Lane {
         Ok(Lane { log, sender, progress, trail, span: None, has_noted: false, has_loss: false })
     }
 
-    /// Has the payloads checked like any sender's, if the source is not of the destination's kind. Its own records pass as they are.
-    pub async fn compare_contents(
+    /// Has the records checked like any sender's, as far as the source is not of the destination's kind. Otherwise they pass as they are
+    /// stored. A source without a description counts as no partition.
+    pub async fn compare(
         &self,
-        source: impl Future<Output = Result<Option<Content>, Error>>,
+        content: impl Future<Output = Result<Option<Content>, Error>>,
+        source: Option<&Description>,
     ) -> Result<(), Error> {
         let Some(queue) = self.sender.publisher().map(|publisher| publisher.queue()) else { return Ok(()) };
-        let rule = queue.announced().payload;
-        if rule != PayloadRule::Any && rule != PayloadRule::of(source.await?.as_ref()) {
+        let Rules { payload, partition, .. } = queue.announced();
+        if payload != PayloadRule::Any && payload != PayloadRule::of(content.await?.as_ref()) {
             queue.set_sends(Sends::Bytes);
+        } else if partition != source.and_then(partition_of) {
+            queue.set_sends(Sends::UnsortedCopies);
         }
         Ok(())
     }
@@ -278,6 +283,12 @@ impl Lane {
     pub fn failure(&self) -> Option<Error> {
         self.sender.publisher()?.queue().failure()
     }
+}
+
+/// The number of a partition, and how many its channel has.
+fn partition_of(log: &Description) -> Option<(u16, Partitions)> {
+    let count = u16::try_from(log.settings.get(Setting::PARTITIONS)?).ok()?;
+    log.name.partition().zip(Partitions::new(count).ok())
 }
 
 fn is_in_other_log<Rt: Runtime>(receiver: &Receiver<Rt>, log: LogId) -> bool {

@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use netchan_proto::wire::{Reply, Request};
-use netchan_proto::{ChannelName, Content, Keys, LogInfo, Offset, Position, Start};
+use netchan_proto::wire::{Description, Reply, Request};
+use netchan_proto::{ChannelName, Keys, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use crate::api::lane::{Lane, Stop, has_records};
@@ -46,11 +46,11 @@ impl<Rt: Runtime> Push<Rt> {
             }
         };
         let cursor = self.open_cursor(log).await?;
-        let sender = self.open_sender(log, described.content.clone()).await?;
+        let sender = self.open_sender(log, &described).await?;
         let is_map = described.settings.key_mode() == Some(Keys::Latest);
         let copying = async {
             let lane = self.resume(log, &sender, cursor, is_loss_told).await?;
-            lane.compare_contents(async { Ok(described.content.clone()) }).await?;
+            lane.compare(async { Ok(described.content.clone()) }, Some(&described)).await?;
             self.copy_records(log, is_map, lane).await
         };
         let (mut copying, mut reporting) = (pin!(copying), pin!(self.report_outages(&sender)));
@@ -91,9 +91,8 @@ impl<Rt: Runtime> Push<Rt> {
     /// The sender of a channel's copy.
     pub(super) fn sender_for(&self, channel: &ChannelName) -> Result<SenderBuilder<Rt>, Error> {
         let to = Target { remote: self.hub.clone(), name: self.name_of_copy(channel)? };
-        let builder = SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string())
-            .settings(self.options.settings.clone())
-            .in_push(self.memory.clone());
+        let builder =
+            SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string()).in_push(self.memory.clone());
         Ok(self.options.patience.into_iter().fold(builder, SenderBuilder::give_up_after))
     }
 
@@ -102,9 +101,11 @@ impl<Rt: Runtime> Push<Rt> {
         ChannelName::new(&name).map_err(|error| Error::from(error).about(&name))
     }
 
-    async fn open_sender(&self, log: &LogInfo, content: Option<Content>) -> Result<Sender, Error> {
-        let (name, mut builder) = (self.name_of_copy(&log.name)?, self.sender_for(&log.name)?);
-        if let Some(content) = content {
+    async fn open_sender(&self, log: &LogInfo, source: &Description) -> Result<Sender, Error> {
+        let name = self.name_of_copy(&log.name)?;
+        let settings = self.options.settings.for_copy_of(&source.settings, &name);
+        let mut builder = self.sender_for(&log.name)?.settings(settings);
+        if let Some(content) = source.content.clone() {
             builder = builder.sending(Wanted { content, trust: false });
         }
         // The hub creates all partitions together. Their number comes with the refusal to treat the whole channel as one log.

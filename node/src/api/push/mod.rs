@@ -104,8 +104,9 @@ impl<Rt: Runtime> PushBuilder<Rt> {
         self
     }
 
-    /// Adds settings of the channels that it creates. By default the hub chooses them. An existing copy that lacks their protection is
-    /// refused with [`ErrorKind::Unprotected`].
+    /// Adds settings of the channels that it creates. An existing copy that lacks their protection is refused with
+    /// [`ErrorKind::Unprotected`]. By default a new copy has its source's mode of keys, is a queue if that is one, and syncs if that does.
+    /// The hub chooses the other settings.
     pub fn settings(mut self, settings: Settings) -> PushBuilder<Rt> {
         self.options.settings = self.options.settings.and(settings);
         self

@@ -157,7 +157,8 @@ impl PatternCore {
         let opened = match &frame {
             Frame::Opened(id, opened) => {
                 channel.opened = Some(*id);
-                self.payloads = Payloads::of(opened).and(&self.payloads);
+                channel.payloads = Payloads::of(opened);
+                self.payloads = channel.payloads.clone().and(&self.payloads);
                 Some((opened.log, opened.next))
             }
             _ => None,

@@ -49,7 +49,7 @@ use std::task::Waker;
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::Connection;
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, CursorName, Instant, Pattern, Position, Side, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, LogId, Pattern, Position, Side, Start};
 
 use self::channel_table::ChannelTable;
 use self::cursors::CursorCommits;
@@ -223,6 +223,12 @@ impl PatternCore {
         }
         positions.set_place(self.place_key(), reports.and_then(DeletionReports::place));
         positions
+    }
+
+    /// The codec of a log that is active.
+    pub(crate) fn payloads_of(&self, log: LogId) -> Option<Payloads> {
+        let mut active = self.slots.iter().map(|(_, channel)| channel);
+        Some(active.find(|channel| channel.position().is_some_and(|at| at.log == log))?.payloads.clone())
     }
 
     /// The position in one channel, if it is among [`positions`](Self::positions).

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, LogId, Offset, Position, Record, Start};
 
+use crate::client::payloads::Payloads;
 use crate::client::receiver::subscription::ChannelSubscription;
 
 /// A channel that matches.
@@ -80,6 +81,8 @@ pub(super) struct ActiveChannel {
     pub(super) subscription: ChannelSubscription,
     /// The last stream on which OPENED has arrived over this connection.
     pub(super) opened: Option<StreamId>,
+    /// Its codec, as of the last OPENED.
+    pub(super) payloads: Payloads,
     /// Where reading was to begin.
     pub(super) start: Start,
     /// It is in the queue to be asked for records, and there may be some.

@@ -6,6 +6,7 @@ use netchan_proto::{ChannelName, Instant, Start};
 use super::PatternCore;
 use super::options::PatternOptions;
 use super::state::{ActiveChannel, ChannelState, MatchingChannel, MergeState};
+use crate::client::payloads::Payloads;
 use crate::client::receiver::options::{ReceiverOptions, window_grows};
 use crate::client::receiver::subscription::ChannelSubscription;
 use crate::client::reconnect::Reconnect;
@@ -100,6 +101,7 @@ impl PatternCore {
                 name: name.clone(),
                 subscription: *subscription,
                 opened: None,
+                payloads: Payloads::Undecided,
                 start,
                 is_ready: false,
                 has_data: false,

@@ -8,7 +8,7 @@ use super::async_runtime::AsyncRuntime;
 use super::channel::Fixture;
 use super::dropping::DropAfter;
 
-/// Runs a schedule. Sent records are in the partition of their key, or in the given one, once and in order.
+/// Runs a schedule. Sent records are in the partition of their key, or without one in the given partition, once and in order.
 pub(crate) async fn split<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     let (pair, counts) = (&fixture.pair, fixture.counts);
     let rng = &mut fastrand::Rng::with_seed(seed);
@@ -28,7 +28,8 @@ pub(crate) async fn split<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) 
     let heavy = if rng.u8(..4) == 0 { 20_000 } else { 10 };
     for number in 0..rng.u64(5..150) {
         let key = format!("{}", rng.u8(..7));
-        let record = NewRecord::new([payload(number), vec![0; heavy]].concat()).key(key.clone());
+        let bytes = [payload(number), vec![0; heavy]].concat();
+        let record = NewRecord::new(bytes.clone()).key(key.clone());
         let when = DropAfter::random(rng);
         if rng.u8(..8) == 0 {
             // A batch of one record is sent exactly if it is ready.
@@ -42,6 +43,7 @@ pub(crate) async fn split<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) 
         }
         let (partition, done) = if rng.u8(..3) == 0 {
             let partition = rng.u16(..partitions);
+            let record = NewRecord::new(bytes);
             let sending = sender.send_to_partition(partition, record);
             (partition, counts.cut("PartitionedSender::send_to_partition", when, sending).await)
         } else {

@@ -170,7 +170,8 @@ class PublisherSession(Multiplexer[SenderSession]):
     def _split(self, count: int) -> None:
         settings, limit = replace(self._settings, partitions=count), max(MAX_QUEUE // count, 4 * BATCH_TARGET)
         for name in (f"{self._channel}@{number}" for number in range(count)):
-            self._partitions.append(self._add(name, self._new_part(name, settings=settings, max_queue=limit)))
+            part = self._new_part(name, settings=settings, max_queue=limit, is_routed=True)
+            self._partitions.append(self._add(name, part))
             self._connect(self._partitions[-1])
 
     def _route(self, send: _Send, payload: Bytes, key: Bytes | None, headers: Headers) -> bool:

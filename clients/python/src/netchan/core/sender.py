@@ -43,6 +43,7 @@ class SenderSession(Session):
         json: bool = False,
         encoded: bool = False,
         max_queue: int = MAX_QUEUE,
+        is_routed: bool = False,
     ) -> None:
         super().__init__()
         self._channel, self._producer = encode_channel(channel), producer
@@ -66,6 +67,7 @@ class SenderSession(Session):
         self._conditional: Append | None = None  # nothing may follow it until it is answered (NC-APP-030)
         self._withdrawn = 0  # records of appends with a conflict
         self._json, self._encoded = json, encoded
+        self._is_routed = is_routed  # its owner has chosen this partition by each key
         self._rules: Rules | None = None
         self._broken_rule: Refused | None = None  # the next stream tells whether that rule is new
         # For each record that was refused after it was queued: the number of kept records before it.
@@ -165,6 +167,8 @@ class SenderSession(Session):
 
     def _learn_rules(self, told: Rules) -> None:
         own = told._replace(flags=told.flags & ~ENCODED) if self._encoded else told
+        if self._is_routed:  # to hash each key again would slow the sender down
+            own = Rules(own.flags)
         rules = own if any(own) else None
         broken, self._broken_rule = self._broken_rule, None
         if rules != self._rules:

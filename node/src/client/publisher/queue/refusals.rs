@@ -124,7 +124,10 @@ impl SendQueue {
         state.announced = rules;
         state.apply_rules();
         // A later run finds its place in the input by counting the records, so such a producer has to end at a refused one.
-        let Some(rules) = state.rules.filter(|_| !self.can_resume) else { return };
+        if self.can_resume {
+            return;
+        }
+        let Some(rules) = state.rules else { return };
         let sifted = state.outbox.sift(earlier(), state.written, &rules);
         if let Some((_, rule)) = sifted.refused.first() {
             tracing::warn!(channel = %self.name, records = sifted.refused.len(), %rule, "the channel refuses queued records");

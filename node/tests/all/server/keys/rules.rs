@@ -57,19 +57,19 @@ fn an_index_refuses_a_key_that_no_lookup_could_find() {
 
 /// NC-PUB-061, NC-PUB-062
 #[test]
-fn a_partition_with_an_index_or_a_queue_takes_only_its_own_keys() {
+fn a_partition_takes_only_its_own_keys() {
     let count = Partitions::new(2).unwrap();
     let right = count.of_key(b"ann");
     let [own, other] = [right, 1 - right].map(|number| format!("a@{number}"));
     let queue = Settings::default().retention(Retention::queue());
-    for (settings, code) in [(with(Keys::Indexed), DENIED), (queue, DENIED), (Settings::default(), None)] {
+    for settings in [with(Keys::Indexed), queue, Settings::default()] {
         let mut scene = Scene::on(TestNode::new());
         scene.create("a", settings.partitions(Some(count))).unwrap();
-        assert_eq!(scene.rules(&own).partition, code.map(|_| (right, count)));
+        assert_eq!(scene.rules(&own).partition, Some((right, count)));
         assert_eq!(scene.offer(&own, &[record("ann", "1")]), None);
         assert_eq!(scene.offer(&other, &[NewRecord::new("no key")]), None);
-        assert_eq!(scene.offer(&other, &[record("ann", "2")]), code);
-        assert_eq!(scene.offer(&other, &[NewRecord::deletion("ann")]), code);
+        assert_eq!(scene.offer(&other, &[record("ann", "2")]), DENIED);
+        assert_eq!(scene.offer(&other, &[NewRecord::deletion("ann")]), DENIED);
     }
 }
 

@@ -16,7 +16,8 @@ use super::stored_notes::StoredNotes;
 use crate::batch::{Batch, BatchBuilder};
 use crate::client::Reconnect;
 use crate::conn::Connection;
-use crate::wire::{Append, Note, PublishNote, PublishOpen, StreamId};
+use crate::settings::Setting;
+use crate::wire::{Append, FrameType, Note, PublishNote, PublishOpen, StreamId};
 use crate::{AsRecord, Compression, Durability, LogId, Offset, ProducerId};
 
 /// A batch that is not acknowledged.
@@ -164,7 +165,12 @@ impl Publication {
 
     /// Asks for a stream. Returns false if the connection has too many.
     pub fn open(&mut self, connection: &mut Connection) -> bool {
-        let id = connection.publish_open(&self.open).ok();
+        let mut open = self.open.clone();
+        // A node from before lookups refuses the setting, even for an existing channel. A mere default must not end the publisher.
+        if !connection.peer_serves().types.contains(&FrameType::LOOKUP) {
+            open.settings.remove_default(Setting::KEYS);
+        }
+        let id = connection.publish_open(&open).ok();
         self.stream = id.map(|id| Stream { id, is_opened: false, is_closing: false });
         id.is_some()
     }
