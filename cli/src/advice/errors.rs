@@ -105,9 +105,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             format!("{text}; send encoded bytes with --whole")
         }
         (ErrorKind::Bucket, _) if is_backup_in_use(error) => {
-            format!(
-                "{text}: netchan restore --take-over. In a drill, serve without --bucket, or with --config none"
-            )
+            format!("{text}: netchan restore --take-over. In a drill, serve with --bucket none")
         }
         // The text comes from the channel's node, which does not know the options of its senders.
         (ErrorKind::Partitioned { count }, _) => text.replace(

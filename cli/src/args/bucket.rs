@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use netchan::{BucketMode, BucketOptions, Pattern};
 use netchan_formats::time::{self, When};
@@ -14,9 +14,10 @@ use super::units::{duration, duration_or_zero, size};
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Bucket")]
 pub(crate) struct Bucket {
-    /// Keep a copy of the data directory at s3://BUCKET/PREFIX or file:///PATH
+    /// Keep a copy of the data directory at s3://BUCKET/PREFIX or file:///PATH [default: as before]
     ///
-    /// Keys, region and endpoint come from the AWS_ variables. See docs/bucket.md.
+    /// A directory goes on with the bucket that it owns; `none` declines that. Keys, region and endpoint come from the AWS_ variables.
+    /// See docs/bucket.md.
     #[arg(long, value_name = "URL", env = "NETCHAN_BUCKET", conflicts_with = "stdio")]
     bucket: Option<String>,
     /// Choose whether acknowledgements wait for the bucket [default: as before, at first backup]
@@ -51,6 +52,8 @@ enum Mode {
     Safe,
 }
 
+/// The value of `--bucket` that asks for no bucket.
+const NONE: &str = "none";
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn interval(text: &str) -> Result<Duration, String> {
@@ -64,15 +67,22 @@ fn takeover(text: &str) -> Result<Duration, String> {
 
 impl Bucket {
     pub(crate) fn is_given(&self) -> bool {
-        self.bucket.is_some()
+        self.bucket.is_some() && !self.is_declined()
     }
 
-    /// The options for the node, if there is a bucket. Sends no request.
+    pub(crate) fn is_declined(&self) -> bool {
+        self.bucket.as_deref() == Some(NONE)
+    }
+
+    /// The options for the node, if there is a bucket. `owned` is the URL of the directory's own. Sends no request.
     ///
     /// # Errors
     /// The URL is invalid, or missing beside another option. clap cannot check that: the URL may be in the configuration file.
-    pub(crate) fn open(&self) -> Result<Option<BucketOptions>> {
-        let Some(url) = &self.bucket else {
+    pub(crate) fn open(&self, owned: Option<&str>) -> Result<Option<BucketOptions>> {
+        if self.is_declined() {
+            return Ok(None);
+        }
+        let Some(url) = self.bucket.as_deref().or(owned) else {
             let options = [
                 self.bucket_mode.map(|_| "--bucket-mode"),
                 self.bucket_history.map(|_| "--bucket-history"),
@@ -86,7 +96,15 @@ impl Bucket {
         if self.takeover_after.is_some() && self.bucket_mode != Some(Mode::Safe) {
             bail!("--takeover-after needs --bucket-mode safe: no node takes over from a backup");
         }
-        let options = BucketOptions::new(netchan::bucket::open(url)?);
+        let options = if self.is_given() {
+            BucketOptions::new(netchan::bucket::open(url)?)
+        } else {
+            let bucket = netchan::bucket::open(url).map_err(|error| {
+                anyhow!("cannot go on with {url}: {error}. To serve without it, add --bucket none")
+            })?;
+            // The keys may have been left out with the URL, and a machine without a role looks like a bucket that is away.
+            BucketOptions::new(bucket).needs_answer()
+        };
         let options = match self.bucket_mode {
             Some(Mode::Backup) => options.mode(BucketMode::Backup),
             Some(Mode::Safe) => options.mode(BucketMode::Safe),

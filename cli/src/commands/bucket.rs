@@ -14,6 +14,11 @@ pub(super) fn linked(dir: &Path) -> Option<String> {
     netchan_store::bucket::linked_url(&RealDisk::existing(dir).ok()?).ok()?
 }
 
+/// The URL of the bucket that a data directory owns, and with which `serve` goes on by default.
+pub(super) fn owned(dir: &Path) -> Option<String> {
+    netchan_store::bucket::owned_url(&RealDisk::existing(dir).ok()?).ok()?
+}
+
 /// Role, lag and error in one line.
 pub(super) fn line(status: &BucketStatus) -> String {
     let mut parts = vec![status.role.to_string(), format!("{} mode", status.mode)];

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::reloads::Reloads;
 use crate::args;
-use crate::commands::bucket::linked;
+use crate::commands::bucket::{linked, owned};
 use crate::commands::retention::{retention, summary};
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
@@ -54,7 +54,15 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if args.stdio {
         return serve_stdio(&args).await;
     }
-    let Ok(bucket) = args.bucket.open().map_err(fail) else { return Ok(Exit::Usage) };
+    let dir = args.home.data_dir()?;
+    let owned = owned(&dir);
+    let Ok(bucket) = args.bucket.open(owned.as_deref()).map_err(fail) else { return Ok(Exit::Usage) };
+    if let Some(url) = owned
+        && bucket.is_some()
+        && !args.bucket.is_given()
+    {
+        status.tell(format_args!("going on with the bucket {url}; --bucket none declines that"));
+    }
     let mut stop = Stop::listen()?;
     if args.supervised {
         stop_at_end_of_input()?;
@@ -62,14 +70,18 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let mut reloads = Reloads::listen(&args)?;
     let metrics = MetricsPort::bind(&args.listen).await?;
     let mut http = HttpPort::bind(&args.http, &args.listen).await?;
-    let dir = args.home.data_dir()?;
     let waits = bucket.as_ref().map(|_| "catching up with the bucket; `netchan top` shows the progress");
     let node = tokio::select! {
         node = mention_if_slow(start(&args, bucket.as_ref()), waits, status) => node?,
         _ = stop.wait(), if bucket.is_some() => bail!("stopped before the node had caught up with its bucket"),
     };
-    if let Some(url) = linked(&dir).filter(|_| bucket.is_none()) {
-        status.warn(format_args!("without --bucket, this command uploads nothing to {url}"));
+    if bucket.is_none()
+        && !args.bucket.is_declined()
+        && let Some(url) = linked(&dir)
+    {
+        status.warn(format_args!(
+            "this directory may be a copy, so nothing is uploaded to {url}; to continue that backup, name it with --bucket"
+        ));
     }
     if args.listen.advertise.is_some() && args.listen.address().is_none() && !args.cluster.is_given() {
         status.warn("--advertise has no effect without --listen, --join or --lan");
@@ -93,7 +105,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if !is_holder {
         // It may have got the directory this moment.
         if !matches!(holder::holder(&dir), Holder::Some(Some(program)) if program.pid == std::process::id()) {
-            mention_holder(&node, &args, &dir, status);
+            mention_holder(&node, &args, bucket.is_some(), &dir, status);
         }
         let mut watch = pin!(watch_holder(&node, &dir, status));
         while !node.hold().await.map_err(node::listen_error)? {
@@ -185,14 +197,14 @@ async fn start(args: &args::Serve, bucket: Option<&BucketOptions>) -> Result<Nod
 }
 
 /// Says what this command can do while another program has the data directory open.
-fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
+fn mention_holder(node: &Node, args: &args::Serve, has_bucket: bool, dir: &Path, status: Status) {
     let (holder, dir) = (holder::name(dir), dir.display());
     let waits = format!("{holder} has {dir} open, and serve takes over when that program returns it or ends");
     match node.local_addr() {
         Some(addr) => status.tell(format_args!(
             "{holder} has the data directory open: serving {dir} on {addr} through it for now. No action is needed"
         )),
-        None if args.bucket.is_given() => {
+        None if has_bucket => {
             status.warn(format_args!("{waits}. Until then it neither listens nor uses the bucket"));
         }
         None if args.cluster.is_given() => status.warn(format_args!(

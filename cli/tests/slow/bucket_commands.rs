@@ -91,7 +91,7 @@ fn a_drill_leaves_the_backup_alone_and_the_refusal_names_the_way_to_take_it_over
     dir.run_with_stdin("send app --listen none", b"1\n").success();
     stop(serve(&dir, "", "serving").0).success();
     let (node, _) = serve(&dir, "", "serving");
-    wait_until("the upload", || (json(&dir, "info app")["bucket"]["lag_bytes"] == 0).then_some(()));
+    wait_for_upload(&dir);
     let restore = format!("restore {} --data-dir b", url(&dir));
     dir.run(&restore).success();
     let serve_restored = format!("serve --listen none --data-dir b --bucket {}", url(&dir));
@@ -104,6 +104,84 @@ fn a_drill_leaves_the_backup_alone_and_the_refusal_names_the_way_to_take_it_over
     stop(node).success();
     dir.run(&format!("restore {} --data-dir c", url(&dir))).success();
     assert_eq!(dir.run(&format!("{ALL} --data-dir c")).success().lines(), ["1", "2"]);
+}
+
+fn copy_directory(dir: &TestDir, to: &str) {
+    dir.spawn_command(dir.shell(&format!("cp -a data {to}"))).wait().success();
+}
+
+fn wait_for_upload(dir: &TestDir) {
+    wait_until("the upload", || (json(dir, "info app")["bucket"]["lag_bytes"] == 0).then_some(()));
+}
+
+fn restored_records(dir: &TestDir, into: &str) -> Vec<String> {
+    dir.run(&format!("restore {} --data-dir {into}", url(dir))).success();
+    dir.run(&format!("{ALL} --data-dir {into}")).success().lines()
+}
+
+// NC-BKT-047
+#[test]
+fn a_copy_of_the_directory_continues_a_backup_only_after_its_stop_or_a_take_over() {
+    let dir = TestDir::new();
+    let with_bucket = |name: &str| format!("serve --listen none --data-dir {name} --bucket {}", url(&dir));
+    let (node, _) = serve(&dir, "", "serving");
+    dir.run_with_stdin("send app", b"1\n").success();
+    wait_for_upload(&dir);
+    node.kill();
+    copy_directory(&dir, "early");
+    assert_fails(&dir, &with_bucket("early"), 1, "netchan restore --take-over");
+
+    // The original needs no step after its kill, also under another name.
+    fs::rename(dir.path("data"), dir.path("renamed")).unwrap();
+    stop(serve(&dir, "--data-dir renamed", "serving").0).success();
+    fs::rename(dir.path("renamed"), dir.path("data")).unwrap();
+
+    copy_directory(&dir, "changed");
+    dir.run_with_stdin("send app --listen none --data-dir changed", b"2\n").success();
+    assert_fails(&dir, &with_bucket("changed"), 1, "a copy with changes");
+    copy_directory(&dir, "moved");
+    stop(serve(&dir, "--data-dir moved", "serving").0).success();
+
+    dir.run(&format!("restore {} --data-dir changed --take-over", url(&dir))).success();
+    stop(serve(&dir, "--data-dir changed", "serving").0).success();
+    assert_eq!(restored_records(&dir, "b"), ["1", "2"]);
+}
+
+// NC-BKT-047
+#[test]
+fn a_copy_of_a_safe_owner_follows() {
+    let dir = TestDir::new();
+    let (node, _) = serve(&dir, SAFE, "serving");
+    dir.run_with_stdin("send app", b"1\n").success();
+    copy_directory(&dir, "b");
+    let (mut copy, _) = serve(&dir, "--data-dir b", "follower of");
+    dir.run_with_stdin("send app", b"2\n").success();
+    stop(node).success();
+    copy.wait_for_line("serving");
+    assert_eq!(dir.run(&format!("{ALL} --data-dir b")).success().lines(), ["1", "2"]);
+}
+
+#[test]
+fn serve_goes_on_with_the_bucket_of_its_directory_but_not_with_that_of_a_copy() {
+    let dir = TestDir::new();
+    stop(serve(&dir, "", "serving").0).success();
+    let send = |options: &str, record: &str| {
+        let (node, _) = dir.serve(&format!("--listen none {options}"));
+        let data_dir = if options.starts_with("--data-dir") { options } else { "" };
+        dir.run_with_stdin(&format!("send app {data_dir}"), record.as_bytes()).success();
+        stop(node).success().stderr
+    };
+    assert!(send("", "1").contains("going on with the bucket"));
+    assert_eq!(restored_records(&dir, "drill"), ["1"]);
+    copy_directory(&dir, "copy");
+    for other in ["--data-dir drill", "--data-dir copy"] {
+        assert!(send(other, "other").contains("nothing is uploaded"), "{other}");
+    }
+    assert!(!send("--bucket none", "2").contains(&url(&dir)));
+    assert_eq!(restored_records(&dir, "b"), ["1"]);
+
+    unmount(&dir);
+    assert_fails(&dir, "serve --listen none", 1, &url(&dir));
 }
 
 #[test]
@@ -172,7 +250,7 @@ fn a_frozen_owner_is_replaced_and_follows() {
 fn a_serve_without_the_bucket_ends_when_the_safe_node_that_it_waits_for_does() {
     let dir = TestDir::new();
     let (node, _) = serve(&dir, SAFE, "serving");
-    let mut waiting = dir.spawn("serve");
+    let mut waiting = dir.spawn("serve --bucket none");
     waiting.wait_for_line("takes over");
     stop(node).success();
     assert!(waiting.wait().code(1).stderr.contains(&url(&dir)));
@@ -196,7 +274,7 @@ fn without_the_safe_node_new_commands_fail_and_running_ones_wait() {
     assert_eq!(receiver.wait().success().lines(), ["1", "2"]);
     // Waiting commands lock the directory for moments, and `serve` would take one of them for its holder.
     node.kill();
-    assert_fails(&dir, "serve --listen none", 1, &url(&dir));
+    assert_fails(&dir, "serve --listen none --bucket none", 1, &url(&dir));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::trouble::TroubleLog;
 use crate::StoreError;
 use crate::disk::Disk;
 use crate::journal;
-use crate::link::{Hook, Link, Tracker};
+use crate::link::{Hook, Link, Tracker, trace};
 use crate::store::lock_directory;
 
 /// The longest time between two steps.
@@ -53,6 +53,9 @@ pub struct Engine {
     has_used_disk: bool,
     stopping_since: Option<Instant>,
     trouble: TroubleLog,
+    /// The last entry that a backup has tried to mark in its directory. It is held back until the next step if that has failed.
+    marked: u64,
+    is_held_back: bool,
 }
 
 impl Engine {
@@ -97,12 +100,14 @@ impl Engine {
             has_used_disk: false,
             stopping_since: None,
             trouble: TroubleLog::default(),
+            marked: 0,
+            is_held_back: false,
         })
     }
 
     /// The next request to send, after a [`step`](Self::step).
     pub fn poll_request(&mut self, now: Instant) -> Option<(RequestId, Request)> {
-        if self.role.is_final() { None } else { self.chain.poll_request(now) }
+        if self.role.is_final() || self.is_held_back { None } else { self.chain.poll_request(now) }
     }
 
     /// The names between which a listing is needed, if not all are.
@@ -135,6 +140,7 @@ impl Engine {
         if !self.role.is_final() {
             self.chain.set_time(self.options.clock.now());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
+            self.mark_entry();
             let is_sending = matches!(self.chain.stage(), Stage::Claiming | Stage::Appending);
             self.tracker.lease().set_sending(is_sending);
             self.describe(now);
@@ -146,6 +152,22 @@ impl Engine {
         };
         let deadlines = [own, self.chain.deadline(), Some(now.plus(TICK))];
         deadlines.into_iter().flatten().filter(|due| *due > now && !self.role.is_final()).min()
+    }
+
+    /// Marks the entry of a backup that is about to be sent. Safe mode does without, since acknowledgements would wait for the sync.
+    fn mark_entry(&mut self) {
+        let entry = self.chain.manifest().number + 1;
+        let is_new =
+            self.chain.stage() == Stage::Appending && entry != self.marked && !self.options.is_safe();
+        if is_new {
+            self.marked = entry;
+            self.is_held_back = trace::mark_sent(&*self.disk, entry).is_err();
+        } else if std::mem::take(&mut self.is_held_back)
+            && let Err(error) = trace::mark_sent(&*self.disk, self.marked)
+        {
+            // The entry is sent all the same: a backup matters most when the disk fails.
+            tracing::warn!(%error, "cannot mark an upload in the data directory");
+        }
     }
 
     fn handle_events(&mut self, now: Instant) -> Result<(), BucketError> {

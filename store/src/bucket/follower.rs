@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::bucket::{BucketError, BucketStatus, Chain, EntryKind, Manifest, RequestId, Stage};
+use netchan_proto::bucket::{
+    BucketError, BucketStatus, Chain, EntryKind, FileName, Manifest, RequestId, Stage,
+};
 use netchan_proto::{Instant, LogId};
 
 use super::download::{Closed, Comparison, Download, Round};
@@ -12,7 +14,8 @@ use super::options::BucketOptions;
 use super::salvage::{Restored, salvage};
 use super::selection::{Selection, lift_limits};
 use crate::disk::Disk;
-use crate::link::{Link, Standing, tombstones};
+use crate::link::{Link, Standing, tombstones, trace};
+use crate::offline::close_notes::has_more_than_close_notes;
 
 /// A follower asks this many times for the next entry in the takeover time.
 const POLLS: u32 = 20;
@@ -87,11 +90,13 @@ impl Follower {
         // A restored directory knows neither the bucket's mode nor whether it may take over.
         let is_own_backup = |link: &Link| {
             matches!(link.standing, Standing::Owner(_))
+                && !link.is_copied()
                 && !link.needs_bucket()
                 && link.url == self.options.bucket.url()
         };
         matches!(self.goal, Goal::Serve(_))
             && !self.options.is_safe()
+            && !self.options.needs_answer
             && self.download.is_none()
             && self.link.as_ref().is_some_and(is_own_backup)
     }
@@ -126,10 +131,9 @@ impl Follower {
         if matches!(self.goal, Goal::Serve(_)) && would_end_backup(&link, manifest) {
             return Err(BucketError::InUse);
         }
-        let takes_over_again = self.options.takes_over && matches!(link.standing, Standing::Restored(_));
-        if takes_over_again && has_own_changes(&*self.disk, manifest)? {
-            let why = "this directory was used after its restore, and its changes would enter the backup; restore into an empty directory";
-            return Err(BucketError::Refused(why.to_owned()));
+        // No store opens the directory between two rounds.
+        if self.download.is_none() {
+            self.refuse_drill(&link, manifest)?;
         }
         self.is_waiting |= comparison == Comparison::Copy && self.options.is_safe();
         let closed = match (comparison, self.goal) {
@@ -159,6 +163,25 @@ impl Follower {
         Ok(())
     }
 
+    /// Fails if the changes that a store has made to a restored or copied directory would enter the bucket.
+    fn refuse_drill(&self, link: &Link, manifest: &Manifest) -> Result<(), BucketError> {
+        const RESTORED: &str = "this directory was used after its restore, and its changes would enter the backup; restore into an empty \
+                                directory, or see docs/bucket.md for moving this one to a new prefix";
+        const COPIED: &str = "this directory is a copy with changes that would enter the backup; if it replaces the original, restore \
+                              into it with the option to take over";
+        let why = match (self.goal, link.standing) {
+            (Goal::Restore, Standing::Restored(_)) if self.options.takes_over => RESTORED,
+            (Goal::Serve(_), Standing::Restored(_)) if !link.takes_over => RESTORED,
+            (Goal::Serve(_), Standing::Owner(_)) if link.is_copied() => COPIED,
+            _ => return Ok(()),
+        };
+        if has_own_changes(&*self.disk, manifest)? {
+            Err(BucketError::Refused(why.to_owned()))
+        } else {
+            Ok(())
+        }
+    }
+
     /// The files that a selective restore fetches.
     fn select(&self, manifest: &Manifest) -> Result<Option<Manifest>, BucketError> {
         let Some(selection) = self.selection.as_ref().filter(|_| manifest.changed > 0) else {
@@ -185,8 +208,11 @@ impl Follower {
         }
         let is_restoring =
             self.goal == Goal::Restore && self.link.as_ref().is_none_or(|link| link.is_restoring);
+        // The original may still run, and the bucket has all that it has acknowledged.
+        let copies_follow = self.options.is_safe() && manifest.takeover.is_some();
         let may_copy = match self.link.as_ref().filter(|link| link.chain == manifest.chain) {
             Some(link) if manifest.number < link.entry() => return Err(BucketError::Behind),
+            Some(link) if copies_follow && link.is_copied() && link.is_safe => true,
             Some(link) if link.is_current(manifest) => return Ok(link.clone()),
             Some(link) if link.standing == Standing::Copy => {
                 let is_backup = matches!(self.goal, Goal::Serve(_)) && !self.options.is_safe();
@@ -249,7 +275,7 @@ impl Follower {
         }
         let manifest = chain.manifest();
         // A directory that has all of the bucket need not wait for itself, nor for an owner that keeps no time.
-        let is_entitled = link.standing == Standing::Owner(manifest.term())
+        let is_entitled = link.standing == Standing::Owner(manifest.term()) && !link.is_copied()
             || link.standing != Standing::Copy && manifest.takeover.is_none();
         match (round, self.goal) {
             (Round::Again, _) => chain.reload(now),
@@ -291,7 +317,9 @@ impl Follower {
                 }
                 self.restored.damaged = chain.passed_over().map(|object| object.to_string()).collect();
                 // An owner's link that is not safe would say that the bucket is a backup.
-                let standing = if link.has_other_owner(manifest) || link.is_safe {
+                let is_own = !link.has_other_owner(manifest) && !link.is_copied();
+                let replaces_original = link.is_copied() && self.options.takes_over;
+                let standing = if link.has_other_owner(manifest) || link.is_safe || replaces_original {
                     Standing::Restored(manifest.number)
                 } else {
                     link.standing
@@ -299,7 +327,8 @@ impl Follower {
                 return self
                     .save(Link {
                         evicts: self.evicts(),
-                        takes_over: self.options.takes_over,
+                        // The changes of the owner's own directory are no drill.
+                        takes_over: self.options.takes_over || is_own,
                         ..Link::new(self.options.bucket.url(), link.chain, standing)
                     })
                     .map(|()| true);
@@ -318,6 +347,10 @@ impl Follower {
 
     /// Notes the claim in the directory, before any entry is made from it.
     pub(super) fn handle_claimed(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
+        trace::note_place(&*self.disk).map_err(disk_error)?;
+        if !self.options.is_safe() {
+            trace::mark_sent(&*self.disk, manifest.number).map_err(failed("marking", "the claim"))?;
+        }
         let link = Link::new(self.options.bucket.url(), manifest.chain, Standing::Owner(manifest.number));
         self.save(Link { is_safe: self.options.is_safe(), evicts: self.evicts(), ..link })
     }
@@ -343,19 +376,26 @@ impl Follower {
 /// True if a claim of this directory might end the backup of a running node. An idle one sends nothing, so silence says nothing.
 fn would_end_backup(link: &Link, manifest: &Manifest) -> bool {
     let may_be_running = manifest.takeover.is_none() && manifest.kind != EntryKind::Release;
-    may_be_running && link.standing != Standing::Copy && link.has_other_owner(manifest) && !link.takes_over
+    let is_foreign = link.has_other_owner(manifest) || link.is_copied();
+    may_be_running && link.standing != Standing::Copy && is_foreign && !link.takes_over
 }
 
-/// True if a store has added to a restored directory, or removed something from it, as in a drill. A further restore would keep that.
+/// True if a store has added to a restored or copied directory, or removed something from it, as in a drill. A further restore would keep that.
 fn has_own_changes(disk: &dyn Disk, manifest: &Manifest) -> Result<bool, BucketError> {
     for file in files::list(disk)? {
         let is_restored = match manifest.small.get(&file) {
             Some(bytes) => files::read_small(disk, file)?.is_some_and(|own| own == bytes),
+            None if file.log == LogId::NONE && file.is_segment() => continue,
             None => disk.size(&file.to_string()).map_err(failed("reading", file))? <= manifest.len_of(file),
         };
         if !is_restored {
             return Ok(true);
         }
+    }
+    // A store that only reads notes the ends of the logs that a killed owner has left open.
+    let known_len = |path: &str| FileName::parse(path).map_or(0, |file| manifest.len_of(file));
+    if has_more_than_close_notes(disk, known_len).map_err(failed("reading", "the state log"))? {
+        return Ok(true);
     }
     Ok(!tombstones::list(disk).map_err(failed("listing", "replica"))?.is_empty())
 }

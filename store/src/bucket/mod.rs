@@ -37,6 +37,8 @@ mod upload;
 pub use engine::Engine;
 pub use netchan_proto::bucket::{BucketError, BucketMode, BucketRole, BucketStatus, Reply, Request};
 pub use options::{Bucket, BucketOptions};
+#[doc(hidden)]
+pub use replica::owned_url;
 pub use replica::{Replica, linked_url, mend, restore};
 pub use restore::Restore;
 pub use salvage::{LostRecords, Restored};

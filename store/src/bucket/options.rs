@@ -61,6 +61,8 @@ pub struct BucketOptions {
     pub(super) history: Option<Duration>,
     /// For a restore: its result may continue a backup whose node has not stopped.
     pub(super) takes_over: bool,
+    /// A backup does not start without an answer of the bucket.
+    pub(super) needs_answer: bool,
     #[debug(skip)]
     pub(super) clock: Arc<dyn Clock>,
     /// The largest extent. The sizes of objects follow from it.
@@ -82,6 +84,7 @@ impl BucketOptions {
             interval: None,
             history: None,
             takes_over: false,
+            needs_answer: false,
             clock: Arc::new(SystemClock),
             extent_len: MAX_EXTENT,
             checkpoint_entries: 1000,
@@ -121,6 +124,12 @@ impl BucketOptions {
     pub fn history(mut self, time: Duration) -> BucketOptions {
         self.history = Some(time);
         self
+    }
+
+    /// Makes the start fail if the bucket does not answer, also in backup mode.
+    #[doc(hidden)]
+    pub fn needs_answer(self) -> BucketOptions {
+        BucketOptions { needs_answer: true, ..self }
     }
 
     /// Sets the clock of the history and of the owner's lease, for simulations.

@@ -14,6 +14,7 @@ use super::options::{Bucket, BucketOptions};
 use super::salvage::Restored;
 use super::selection::Selection;
 use crate::disk::{Disk, DiskLock};
+use crate::link::trace::Whereabouts;
 use crate::link::{Hook, Link, Tracker};
 use crate::meta::failed;
 use crate::store::identity::Identities;
@@ -229,6 +230,18 @@ pub fn mend(
 /// [`StoreError::Io`], [`StoreError::Damaged`].
 pub fn linked_url(disk: &dyn Disk) -> Result<Option<String>, StoreError> {
     Ok(Link::load(disk)?.map(|link| link.url))
+}
+
+/// The URL of the bucket with which a data directory can go on unasked: it has been the owner's, in this place, and has all its
+/// segments. `None` for a copy, a restored directory and one that was moved. May run beside a store.
+///
+/// # Errors
+/// [`StoreError::Io`], [`StoreError::Damaged`].
+#[doc(hidden)]
+pub fn owned_url(disk: &dyn Disk) -> Result<Option<String>, StoreError> {
+    // Without its local size, a node that has evicted would fill its disk.
+    let is_owned = |link: &Link| link.whereabouts == Whereabouts::Same && !link.evicts;
+    Ok(Link::load_with_traces(disk)?.filter(is_owned).map(|link| link.url))
 }
 
 pub(super) fn download(

@@ -52,6 +52,18 @@ pub struct Space {
     pub free: u64,
 }
 
+/// The values that tell a directory from its copies. They outlast a restart, so no device number is among them.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// 0 if the file system may give it another number when it is mounted again.
+    pub inode: u64,
+    /// Nanoseconds since 1970; 0 if unknown.
+    pub born: u64,
+    /// A hash of the machine's id and the path.
+    pub address: u64,
+}
+
 /// A data directory on some disk.
 pub trait Disk: Send + Sync + fmt::Debug {
     /// Creates a directory, unless it exists. Its parent must exist.
@@ -119,6 +131,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     #[doc(hidden)]
     fn is_shared(&self) -> bool {
         false
+    }
+    /// The place of a directory, if that is known.
+    #[doc(hidden)]
+    fn place(&self, _dir: &str) -> Option<Place> {
+        None
     }
     /// The length that no file can exceed, as a limit of this process says. `None` without a limit.
     fn max_file_len(&self) -> Option<u64> {

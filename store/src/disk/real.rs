@@ -5,10 +5,13 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::UNIX_EPOCH;
+
+use netchan_proto::bucket::Extent;
 
 use super::fence::Fence;
 use super::handles::Handles;
-use super::{Disk, DiskFile, DiskLock, Open, Space};
+use super::{Disk, DiskFile, DiskLock, Open, Place, Space};
 use crate::files::inherit_owner;
 use crate::os;
 
@@ -171,6 +174,18 @@ impl Disk for RealDisk {
 
     fn is_shared(&self) -> bool {
         self.fence.is_raised()
+    }
+
+    fn place(&self, dir: &str) -> Option<Place> {
+        let path = self.root.join(dir);
+        let found = fs::metadata(&path).ok()?;
+        let born = found.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let machine = fs::read("/etc/machine-id").unwrap_or_default();
+        Some(Place {
+            inode: os::lasting_inode(&path, &found),
+            born: born.map_or(0, |time| time.as_nanos() as u64),
+            address: Extent::hash_of(&[&machine[..], self.root.as_os_str().as_encoded_bytes()].concat()),
+        })
     }
 
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {

@@ -3,6 +3,7 @@
 use netchan_proto::bucket::Manifest;
 
 use super::DIR;
+use super::trace::{self, Whereabouts};
 use crate::StoreError;
 use crate::disk::{Disk, if_found};
 use crate::meta::{self, failed};
@@ -36,6 +37,9 @@ pub(crate) struct Link {
     pub(crate) is_restoring: bool,
     /// The restore was told that the owner is gone, so this directory may continue a backup that was not released.
     pub(crate) takes_over: bool,
+    /// These two come from the [traces](trace) of an owner, and are not saved with the link.
+    pub(crate) whereabouts: Whereabouts,
+    pub(crate) last_sent: Option<u64>,
 }
 
 impl Link {
@@ -49,7 +53,14 @@ impl Link {
             is_mending: false,
             is_restoring: false,
             takes_over: false,
+            whereabouts: Whereabouts::Uncertain,
+            last_sent: None,
         }
+    }
+
+    /// True if the directory is a copy of the owner's.
+    pub(crate) fn is_copied(&self) -> bool {
+        self.whereabouts == Whereabouts::Copied
     }
 
     /// True if a store can only be opened through the bucket.
@@ -70,7 +81,10 @@ impl Link {
         match self.standing {
             Standing::Copy => false,
             Standing::Restored(entry) => manifest.changed <= entry,
-            Standing::Owner(claim) => manifest.term_of(manifest.changed) <= claim,
+            Standing::Owner(claim) => {
+                manifest.term_of(manifest.changed) <= claim
+                    && self.last_sent.is_none_or(|entry| manifest.changed <= entry)
+            }
         }
     }
 
@@ -90,10 +104,21 @@ impl Link {
         meta::read_small(disk, PATH)?.map(decode).transpose()
     }
 
-    /// As [`load`](Self::load), for one that will rely on it: its writer may have been killed before its sync.
+    /// As [`load`](Self::load), with the traces of an owner.
+    pub(crate) fn load_with_traces(disk: &dyn Disk) -> Result<Option<Link>, StoreError> {
+        let Some(mut link) = Link::load(disk)? else { return Ok(None) };
+        if let Standing::Owner(claim @ 1..) = link.standing {
+            link.whereabouts = trace::whereabouts(disk)?;
+            // An owner in safe mode, or of an earlier release, leaves the mark of an earlier claim in place.
+            link.last_sent = trace::last_sent(disk)?.filter(|entry| *entry >= claim && !link.is_safe);
+        }
+        Ok(Some(link))
+    }
+
+    /// As [`load_with_traces`](Self::load_with_traces), for one that will rely on it: its writer may have been killed before its sync.
     pub(crate) fn load_durably(disk: &dyn Disk) -> Result<Option<Link>, StoreError> {
         if_found(disk.sync_dir(DIR)).map_err(failed("syncing", DIR))?;
-        Link::load(disk)
+        Link::load_with_traces(disk)
     }
 
     pub(crate) fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
@@ -129,16 +154,14 @@ impl Link {
             3 => Standing::Owner(u64::from_le_bytes(entry)),
             _ => return None,
         };
-        let url = str::from_utf8(url).ok()?.to_owned();
+        let url = str::from_utf8(url).ok()?;
         Some(Link {
-            url,
-            chain,
-            standing,
             is_safe: is_safe != 0,
             evicts: evicts != 0,
             is_mending: is_mending != 0,
             is_restoring: standing == Standing::Copy && u64::from_le_bytes(entry) == 1,
             takes_over,
+            ..Link::new(url, chain, standing)
         })
     }
 }

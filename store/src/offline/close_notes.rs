@@ -33,14 +33,33 @@ pub(super) fn close_notes(disk: &dyn Disk) -> io::Result<BTreeMap<String, CloseN
     Ok(notes)
 }
 
+/// True if the state log has changes other than close notes beyond the `known_len` of each of its segments.
+pub(crate) fn has_more_than_close_notes(
+    disk: &dyn Disk,
+    known_len: impl Fn(&str) -> u64,
+) -> io::Result<bool> {
+    let mut has_more = false;
+    changes_after(disk, known_len, |key, _| has_more |= !key.starts_with(DURABLE_KEY.as_bytes()))?;
+    Ok(has_more)
+}
+
 /// Passes each change in the state log to `see`, oldest first: its key, and its value unless it removes the key.
-pub(crate) fn state_changes(disk: &dyn Disk, mut see: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
+pub(crate) fn state_changes(disk: &dyn Disk, see: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
+    changes_after(disk, |_| 0, see)
+}
+
+fn changes_after(
+    disk: &dyn Disk,
+    known_len: impl Fn(&str) -> u64,
+    mut see: impl FnMut(&[u8], Option<&[u8]>),
+) -> io::Result<()> {
     let id = read_decoded(disk, "state/meta", Meta::decode)?.map(|meta| meta.id);
     for (path, base) in segments(disk, "state")? {
         let Ok(file) = disk.open(&path, Open::Read) else { continue };
         let head = SegmentHead::decode(&read_exactly(&*file, 0, HEAD_LEN)?);
         // As the store does, which creates a damaged meta file again from a head.
         let Some(id) = id.or(head.as_ref().map(|head| head.log)) else { continue };
+        let known = known_len(&path);
         let mut window = Window::new(&*file, CHUNK);
         let mut at = Location { offset: base, pos: head.map_or(0, |head| head.data_start) };
         loop {
@@ -55,8 +74,10 @@ pub(crate) fn state_changes(disk: &dyn Disk, mut see: impl FnMut(&[u8], Option<&
                 }
                 continue;
             };
-            for record in batch.records().map_while(Result::ok) {
-                record.key().into_iter().for_each(|key| see(key, StateLog::value(&record.payload)));
+            if at.pos >= known {
+                for record in batch.records().map_while(Result::ok) {
+                    record.key().into_iter().for_each(|key| see(key, StateLog::value(&record.payload)));
+                }
             }
             at = at.after(&header);
         }

@@ -68,6 +68,18 @@ pub(crate) fn inode(entry: &std::fs::DirEntry) -> u64 {
     std::os::unix::fs::DirEntryExt::ino(entry)
 }
 
+/// The inode of a directory, or 0 where it may change: overlays, FAT and network file systems make numbers up.
+#[cfg(target_os = "linux")]
+pub(crate) fn lasting_inode(path: &Path, found: &std::fs::Metadata) -> u64 {
+    if rustix::fs::statfs(path).is_ok_and(|stat| is_plain(&stat)) { found.ino() } else { 0 }
+}
+
+/// The inode of a directory. Its birth time is not enough here, since a copy may keep that.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn lasting_inode(_path: &Path, found: &std::fs::Metadata) -> u64 {
+    found.ino()
+}
+
 /// Tells a file from all others that exist at the same time.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FileId(u64, u64);

@@ -73,6 +73,10 @@ pub(crate) fn inode(_: &std::fs::DirEntry) -> u64 {
     0
 }
 
+pub(crate) fn lasting_inode(_: &Path, _: &std::fs::Metadata) -> u64 {
+    0
+}
+
 pub(crate) fn is_read_only(dir: &Path) -> bool {
     open_dir_for_writing(dir).is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }

@@ -40,7 +40,7 @@ class Node:
 
         Other machines connect at `listen` (`HOST:PORT`), and need `token`, by default NETCHAN_TOKEN, or one
         in `token_file`, whose changes the node notices. `join` has addresses in a cluster, `bucket` the URL
-        of a backup, and `flags` any others of `netchan serve`.
+        of a backup (by default the directory's own, or "none"), and `flags` any others of `netchan serve`.
         """
         if os.name != "posix":
             raise Error("netchan.Node needs Linux or another Unix")

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use netchan_proto::Offset;
-use netchan_store::bucket::mend;
+use netchan_store::bucket::{BucketRole, mend};
 use netchan_store::disk::Disk;
 use netchan_store::{LogError, Retention};
 
@@ -28,6 +28,20 @@ fn a_node_starts_and_sends_while_its_bucket_is_away() {
     bucket.set_away(false);
     owner.uploaded();
     assert_eq!(stored(&bucket.restored()), records(0..30));
+}
+
+#[test]
+fn a_start_that_needs_an_answer_fails_while_the_bucket_is_away() {
+    let (disk, bucket, _) = backed_up(1);
+    let (options, mut now) = (bucket.options().needs_answer(), netchan_proto::Instant(0));
+    let (replica, mut engine) =
+        Replica::simulate(Arc::new(disk), &options, [2; 16], Box::new(|| ()), now).unwrap();
+    while let Some(next) = engine.step(now) {
+        assert_eq!(replica.role(), BucketRole::Starting);
+        while engine.poll_request(now).is_some() {}
+        now = next;
+    }
+    assert_eq!(replica.role(), BucketRole::Failed);
 }
 
 #[test]
@@ -96,7 +110,9 @@ fn what_was_deleted_without_the_bucket_leaves_it() {
         Owner::start(&disk, &bucket.options()).unwrap().close();
     }
     assert_eq!(stored(&bucket.restored()), records(500..501));
-    assert_eq!(disk.list("replica").unwrap(), ["link"]);
+    let mut left = disk.list("replica").unwrap();
+    left.retain(|name| !name.ends_with(".sent"));
+    assert_eq!(left, ["link"]);
     let objects = bucket.objects();
     assert!(objects.values().map(Bytes::len).sum::<usize>() < 40_000, "{:?}", objects.keys());
     assert!(objects.contains_key("data/notes.txt"));

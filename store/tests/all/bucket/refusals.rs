@@ -1,6 +1,7 @@
 //! Buckets and directories that must not be used together.
 
 use netchan_store::bucket::BucketMode;
+use netchan_store::disk::Disk;
 
 use super::*;
 use crate::rig::{segment, try_open};
@@ -96,9 +97,12 @@ fn a_copy_of_a_stopped_directory_leaves_the_running_backup_alone() {
 
 // NC-BKT-046
 #[test]
-fn the_changes_of_a_drill_do_not_enter_the_backup_through_a_recovery() {
-    let changes: [fn(&Store); 2] =
-        [|store| drop(send(store, 2..3)), |store| store.delete(&store.list(None, "", 1)[0].name).unwrap()];
+fn the_changes_of_a_drill_do_not_enter_the_backup() {
+    let changes: [fn(&Store); 3] = [
+        |store| drop(store.state().put(b"k", b"v")),
+        |store| drop(send(store, 2..3)),
+        |store| store.delete(&store.list(None, "", 1)[0].name).unwrap(),
+    ];
     for change in changes {
         let (_, bucket, _) = backed_up(2);
         let drill = bucket.restored();
@@ -106,9 +110,43 @@ fn the_changes_of_a_drill_do_not_enter_the_backup_through_a_recovery() {
         change(&store);
         store.close();
         drop(store);
+        let served = Owner::start(&drill.fork(2), &bucket.options());
+        assert!(refusal(served).to_string().contains("used after its restore"));
         let recovered = Restore::new(bucket.clone()).take_over().onto(Arc::new(drill), &mut |_| ());
         assert!(refusal(recovered).to_string().contains("used after its restore"));
     }
+}
+
+// NC-BKT-046
+#[test]
+fn a_restored_directory_that_was_only_read_continues_the_backup() {
+    let (_, bucket, _) = backed_up(1);
+    let first = Owner::start(&bucket.restored(), &bucket.options()).unwrap();
+    send(&first.store, 1..2);
+    first.uploaded();
+    let disk = bucket.restored();
+    let store = Store::open(Arc::new(disk.clone()), StoreOptions::default()).unwrap();
+    assert_eq!(texts(&store.open_existing(&name("a")).unwrap().unwrap()), records(0..2));
+    store.close();
+    drop(store);
+    Restore::new(bucket.clone()).take_over().onto(Arc::new(disk.clone()), &mut |_| ()).unwrap();
+    Owner::start(&disk, &bucket.options()).unwrap().close();
+}
+
+// NC-BKT-048
+#[test]
+fn a_snapshot_of_the_volume_neither_ends_the_backup_nor_brings_a_deleted_channel_back() {
+    let (disk, bucket, _) = backed_up(2);
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    owner.uploaded();
+    let snapshot = disk.fork(2);
+    owner.store.delete(&name("a")).unwrap();
+    owner.uploaded();
+    assert_eq!(refusal(Owner::start(&snapshot.fork(3), &bucket.options())), BucketError::NotRestored);
+    owner.close();
+    assert_eq!(refusal(Owner::start(&snapshot.fork(3), &bucket.options())), BucketError::NotRestored);
+    assert_eq!(refusal(bucket.restore(&snapshot)), BucketError::NotRestored);
+    Owner::start(&disk, &bucket.options()).unwrap().close();
 }
 
 #[test]
@@ -126,6 +164,10 @@ fn an_old_copy_of_the_disk_that_has_gone_on_is_not_overwritten() {
     let (disk, bucket, _) = backed_up(2);
     let owner = Owner::start(&disk, &bucket.options()).unwrap();
     let copy = disk.fork(2);
+    // Without a mark, as from an earlier release, only the records show that it is old.
+    for mark in copy.list("replica").unwrap().iter().filter(|name| name.ends_with(".sent")) {
+        copy.remove_file(&format!("replica/{mark}")).unwrap();
+    }
     let log = send(&owner.store, 2..5);
     owner.close();
     send(&open(&copy), 7..8);
