@@ -433,7 +433,9 @@ impl From<StoreError> for Error {
             StoreError::Bucket { .. } => ErrorKind::Bucket,
             StoreError::NeedsBucket { .. } => ErrorKind::NeedsBucket,
             StoreError::Name(_) => ErrorKind::Target,
-            StoreError::Limits { .. } | StoreError::ForeignJournal => ErrorKind::Config,
+            StoreError::Limits { .. } | StoreError::ForeignJournal | StoreError::Mixed { .. } => {
+                ErrorKind::Config
+            }
             StoreError::Keys { .. } => ErrorKind::Denied,
             StoreError::Io { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => ErrorKind::NoAccess,

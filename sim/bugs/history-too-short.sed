@@ -1,4 +1,4 @@
 # A clean-up keeps only half of the history.
 # in proto/src/bucket
 # with --bucket
-s/self\.history\.as_nanos()/& \/ 2/
+s/-nanos(self\.history)/& \/ 2/

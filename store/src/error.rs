@@ -67,6 +67,15 @@ pub enum StoreError {
          one left over from an earlier backup, remove journal.0 and journal.1"
     )]
     ForeignJournal,
+    /// An older copy of the data directory was unpacked over it. Nothing was changed, and trying again does not help.
+    #[error(
+        "an older copy of the data directory was unpacked over it, so its files are of different times; nothing was changed. Restore \
+         the backup into an empty directory, or remove the file {mark} to use the directory as it is"
+    )]
+    Mixed {
+        /// The file that is left from the newer directory.
+        mark: String,
+    },
     /// The store is closed, or the channel was deleted. Nothing was changed.
     #[error("the store or the channel is closed; nothing was changed")]
     Closed,

@@ -62,6 +62,7 @@ mod os;
 mod parallel;
 mod pattern_entry;
 mod reserve;
+mod run_mark;
 mod standby;
 mod state_log;
 mod store;

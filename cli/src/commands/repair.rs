@@ -55,7 +55,7 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     printed?;
     repaired.map_err(|error| match error {
         StoreError::Locked { .. } => in_use(&dir),
-        StoreError::Renewing | StoreError::ForeignJournal => error.into(),
+        StoreError::Renewing | StoreError::ForeignJournal | StoreError::Mixed { .. } => error.into(),
         StoreError::NoChannel { name } => {
             anyhow!("there is no channel {name} in {}; netchan verify lists the existing ones", dir.display())
         }
@@ -69,9 +69,6 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
             false => status.warn(
                 "damaged data was set aside in files that end in .bad: keep them until the lost records were sent again",
             ),
-        }
-        if let Ok(Some(url)) = linked_url(&disk) {
-            status.warn(format_args!("{url} may have the damage too, and put it back: see docs/bucket.md for moving to a new prefix"));
         }
     }
     if is_complete {

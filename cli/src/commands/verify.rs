@@ -60,7 +60,9 @@ fn verify_files(args: &args::Verify, names: &[ChannelName], status: Status) -> R
     let disk = data_dir::open(&dir)?;
     let mut progress = BytesProgress::default();
     let (mut is_sound, mut printed) = (true, Ok(()));
+    let mut is_partial = false;
     let each = |log: VerifyReport| {
+        is_partial |= log.unchecked.is_some();
         is_sound &= log.is_intact();
         if printed.is_ok() {
             suspend(|| printed = print_log(&log, args.json));
@@ -77,13 +79,13 @@ fn verify_files(args: &args::Verify, names: &[ChannelName], status: Status) -> R
     drop(progress);
     printed?;
     match linked_url(&disk) {
-        Ok(Some(url)) if is_sound => {
-            status.tell(format_args!("records that only {url} has were not checked; a restore checks them"))
-        }
-        Ok(Some(url)) => status.warn(format_args!(
+        Ok(Some(url)) if is_sound && is_partial => status.warn(format_args!(
+            "records that only {url} has were not checked; netchan verify ADDRESS/CHANNEL checks them through the node"
+        )),
+        Ok(Some(url)) if !is_sound => status.warn(format_args!(
             "{url} may have the lost records: send nothing again before netchan repair has fetched them"
         )),
-        Ok(None) => {}
+        Ok(_) => {}
         Err(error) => status.warn(error),
     }
     Ok(is_sound)
@@ -114,6 +116,7 @@ fn print_log(log: &VerifyReport, as_json: bool) -> io::Result<()> {
                 "first": log.offsets.map(|(first, _)| first.0),
                 "next": log.offsets.map(|(_, next)| next.0),
                 "declared": log.declared.iter().map(|(from, to)| json!({"from": from.0, "to": to.0})).collect::<Vec<_>>(),
+                "unchecked": log.unchecked.map(|(from, to)| json!({"from": from.0, "to": to.0})),
                 "sealed": log.sealed,
                 "digest": log.digest.map(|digest| digest.to_string()),
                 "unfinished": log.unfinished,
@@ -131,9 +134,14 @@ fn print_log(log: &VerifyReport, as_json: bool) -> io::Result<()> {
     let are = if log.records == 1 { "is" } else { "are" };
     line(format_args!(
         "{}  {name}: {records} in {} on disk {are} valid{unfinished}",
-        verdict(log.is_intact()),
+        if log.is_intact() && log.unchecked.is_some() { "partly " } else { verdict(log.is_intact()) },
         bytes(log.bytes)
     ))?;
+    if let Some((_, to)) = log.unchecked {
+        line(format_args!(
+            "         not checked: the records before offset {to}, which only the bucket can have"
+        ))?;
+    }
     for range in &log.declared {
         line(format_args!("         declared by a repair; {}", lost(*range)))?;
     }
@@ -158,6 +166,7 @@ async fn verify_remote(node: &Node, target: &Target, args: &args::Verify, status
     let mut progress =
         if status.is_watched() { Progress::new(None, Unit::Records) } else { Progress::none() };
     let (mut records, mut size, mut damage) = (0_u64, 0_u64, Vec::new());
+    let mut declared = Vec::new();
     let mut timeout = ConnectTimeout::new(&name, None, true, false);
     loop {
         let next = poll_fn(|cx| match receiver.poll_recv(cx) {
@@ -190,7 +199,15 @@ async fn verify_remote(node: &Node, target: &Target, args: &args::Verify, status
                 }
             }
             Err(error) => match error.kind() {
-                ErrorKind::Gap { from, to, why: GapReason::Damaged } => damage.push((from, to)),
+                ErrorKind::Gap { from, to, why: GapReason::Damaged } => {
+                    let channel =
+                        Target { name: error.channel().unwrap_or(&target.name).clone(), ..target.clone() };
+                    // An older node cannot tell. Its gaps count as damage.
+                    match node.declared_loss(&channel, from).await {
+                        Ok(Some(end)) if end >= to => declared.push((from, to)),
+                        _ => damage.push((from, to)),
+                    }
+                }
                 kind if kind.is_loss() => {}
                 _ => return Err(error.into()),
             },
@@ -203,14 +220,26 @@ async fn verify_remote(node: &Node, target: &Target, args: &args::Verify, status
             .iter()
             .map(|(from, to)| json!({"from": from.0, "to": to.0, "what": "damaged there"}))
             .collect();
+        let declared: Vec<_> =
+            declared.iter().map(|(from, to)| json!({"from": from.0, "to": to.0})).collect();
         line(format_args!(
             "{}",
-            json!({"name": name, "holds": is_sound, "records": records, "payload_bytes": size, "problems": damage})
+            json!({
+                "name": name,
+                "holds": is_sound,
+                "records": records,
+                "payload_bytes": size,
+                "declared": declared,
+                "problems": damage,
+            })
         ))?;
         return Ok(is_sound);
     }
     let (records, size) = (counted(records, "record"), bytes(size));
     line(format_args!("{}  {name}: {records} with payloads of {size} were received", verdict(is_sound)))?;
+    for range in declared {
+        line(format_args!("         declared by a repair; {}", lost(range)))?;
+    }
     for range in damage {
         line(format_args!("         damaged on its node; {}", lost(range)))?;
     }

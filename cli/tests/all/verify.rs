@@ -96,6 +96,7 @@ fn a_data_directory_can_be_verified_while_its_node_runs() {
     assert_eq!((&report[0]["records"], &report[0]["unfinished"]), (&101_000.into(), &0.into()));
 }
 
+// NC-ADM-085
 #[test]
 fn a_channel_of_another_node_is_verified_by_receiving_it() {
     let dir = channels();
@@ -119,10 +120,17 @@ fn a_channel_of_another_node_is_verified_by_receiving_it() {
     let gone = dir.run(&format!("verify {address}/app")).code(1);
     assert!(gone.stderr.contains("refused"), "{}", gone.stderr);
     flip_bit(&segment(&dir, "app"), 4096 + 64);
-    let (_node, address) = serve(&dir);
+    let (node, address) = serve(&dir);
     assert_damaged(dir.run(&format!("verify {address}/app")), &["damaged on its node; ", " lost"]);
     let report = json(&dir.run(&format!("verify {address}/app --json")).code(1));
     assert_eq!((&report[0]["holds"], &report[0]["problems"][0]["from"]), (&false.into(), &0.into()));
+
+    node.signal("TERM");
+    node.wait().success();
+    dir.run("repair").success();
+    let (_node, address) = serve(&dir);
+    let report = json(&dir.run(&format!("verify {address}/app --json")).success());
+    assert_eq!((&report[0]["holds"], &report[0]["declared"][0]["from"]), (&true.into(), &0.into()));
 }
 
 #[test]

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use netchan_proto::conn::ConnectionError;
 use netchan_proto::wire::{
-    Before, CursorInfo, CursorKey, CursorSet, Cursors, Description, Done, FrameType, GroupInfo, MemberInfo,
-    NodeStatus, Readers, ReadersReply, Reply, Request, SettingsChange, Truncate,
+    Before, CursorInfo, CursorKey, CursorSet, Cursors, Description, Done, FrameType, GroupInfo, Loss,
+    MemberInfo, NodeStatus, Readers, ReadersReply, Reply, Request, SettingsChange, Truncate,
 };
 use netchan_proto::{CursorName, LogInfo, NodeId, Offset, Settings, Side, Start};
 
@@ -356,6 +356,22 @@ impl<Rt: Runtime> Node<Rt> {
         let request = Target::parse(target.as_ref())
             .map(|target| (target.remote, Request::Truncate(Truncate { name: target.name, before })));
         self.request(request, description)
+    }
+
+    /// Returns the end of the records that a repair has declared lost, if the one at `at` is among them.
+    ///
+    /// # Errors
+    /// [`ErrorKind::NoChannel`](ErrorKind::NoChannel) if the channel does not exist.
+    ///
+    /// # Cancel safety
+    /// It changes nothing.
+    #[doc(hidden)]
+    pub fn declared_loss(&self, target: &Target, at: Offset) -> Rt::Output<Result<Option<Offset>, Error>> {
+        let request = Request::Loss(Loss { name: target.name.clone(), at });
+        self.request(Ok((target.remote.clone(), request)), |reply| match reply {
+            Reply::Done(Done { final_offset }) => Ok(final_offset),
+            reply => Err(reply),
+        })
     }
 
     /// Seals a channel: it is complete, and accepts no more records. Returns the offset after the last record

@@ -143,6 +143,11 @@ impl NodeCore {
         Ok(self.description(&log, settings(&log)?))
     }
 
+    /// The end of the records that a repair has declared lost, if the one at `at` is among them.
+    pub(crate) fn declared_loss(&self, name: &ChannelName, at: Offset) -> Result<Option<Offset>, Error> {
+        self.existing_log(name)?.declared_loss(at).map_err(|error| Error::from(error).of(name))
+    }
+
     /// As [`open_log`](Self::open_log). A new channel gets the expiry and the index among `settings`.
     pub(crate) fn open_expiring(
         &self,

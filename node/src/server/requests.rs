@@ -95,6 +95,7 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
         Request::Change(change) => Reply::Description(node.change(&change)?),
         Request::Truncate(truncate) => Reply::Description(node.truncate(&truncate)?),
         Request::Describe(name) => Reply::Description(node.describe(&name)?),
+        Request::Loss(loss) => Reply::Done(Done { final_offset: node.declared_loss(&loss.name, loss.at)? }),
         Request::Status => {
             let status = node.status();
             // They count all channels.

@@ -94,7 +94,10 @@ pub struct Chain {
     stamp: Option<Stamp>,
     /// The history that this node is to keep. `None` for that of the previous owner.
     history: Option<Duration>,
-    time: Timestamp,
+    /// The stamp that this node made last, and what the steady clock showed then.
+    own_stamp: Option<(Stamp, Option<Duration>)>,
+    clock: Timestamp,
+    steady: Option<Duration>,
     reader: Reader,
     cleaner: Cleaner,
 }
@@ -128,7 +131,9 @@ impl Chain {
             created: 0,
             stamp: None,
             history: None,
-            time: Timestamp::MIN,
+            own_stamp: None,
+            clock: Timestamp::MIN,
+            steady: None,
             reader: Reader::new(wanted, now),
             cleaner: Cleaner::default(),
         }
@@ -139,9 +144,27 @@ impl Chain {
         self.history = history;
     }
 
-    /// Sets the time of day, which a history goes by.
-    pub fn set_time(&mut self, time: Timestamp) {
-        self.time = time;
+    /// Sets the time of day, and that of a clock which nobody sets, if there is one. A history goes by them.
+    pub fn set_time(&mut self, clock: Timestamp, steady: Option<Duration>) {
+        self.clock = clock;
+        self.steady = steady;
+    }
+
+    /// The owner's stamp for this moment, if it keeps a history.
+    fn current_stamp(&self) -> Option<Stamp> {
+        let (stamp, then) = self.own_stamp.as_ref()?;
+        let passed = self.steady.zip(*then).map(|(now, then)| now.saturating_sub(then));
+        Some(stamp.later(self.clock, passed, stamp.history))
+    }
+
+    /// The stamp of a claim, if this node is to keep a history.
+    fn first_stamp(&self) -> Option<Stamp> {
+        let history = self.history.or(self.stamp.as_ref().map(|stamp| stamp.history))?;
+        match &self.stamp {
+            _ if history.is_zero() => None,
+            Some(previous) => Some(previous.later(self.clock, None, history)),
+            None => Some(Stamp::new(self.clock, history)),
+        }
     }
 
     /// The files after the newest known entry.
@@ -171,7 +194,7 @@ impl Chain {
     #[must_use]
     pub fn names_wanted(&self, id: RequestId) -> Option<Range<String>> {
         match self.requests.purpose(id)? {
-            Purpose::Read(Reading::Entries { checkpoint }) => {
+            Purpose::Read(Reading::Entries { checkpoint } | Reading::Newest { checkpoint }) => {
                 Some(Object::Entry(*checkpoint).to_string()..Object::Entry(u64::MAX).to_string())
             }
             Purpose::Clean(Cleaning::ListGarbage { end: Some(end), .. }) => {
@@ -350,11 +373,11 @@ impl Chain {
     }
 
     fn create(&mut self, mut entry: Entry, now: Instant) {
-        let history = self.history.or(self.stamp.map(|stamp| stamp.history)).unwrap_or_default();
-        if !history.is_zero() {
-            let time = self.stamp.map_or(self.time, |previous| previous.time.max(self.time));
-            entry.data = Stamp { time, history }.after(&entry.data);
+        let stamp = if entry.kind == EntryKind::Claim { self.first_stamp() } else { self.current_stamp() };
+        if let Some(stamp) = &stamp {
+            entry.data = stamp.after(&entry.data);
         }
+        self.own_stamp = stamp.map(|stamp| (stamp, self.steady));
         let bytes = entry.encode();
         let hash = Sha256::digest(&bytes).into();
         let request = Request::Create { name: Object::Entry(entry.number).to_string(), bytes };

@@ -122,6 +122,31 @@ impl Truncate {
     }
 }
 
+/// LOSS: asks if a repair has declared a record lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The channel's name.
+    pub name: ChannelName,
+    /// The record.
+    pub at: Offset,
+}
+
+impl Loss {
+    pub(super) fn parse(input: &[u8]) -> Parsed<'_, Loss> {
+        let (input, at) = match offset(input)? {
+            (_, Offset::NONE) => return invalid("offset"),
+            parsed => parsed,
+        };
+        let (input, name) = name(input)?;
+        Ok((input, Loss { name, at }))
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        out.offset(self.at);
+        out.bytes8(self.name.as_str().as_bytes());
+    }
+}
+
 /// DESCRIPTION: a channel's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {

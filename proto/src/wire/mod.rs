@@ -52,7 +52,7 @@ mod token_rights;
 mod watch;
 mod work;
 
-pub use admin::{Before, Description, SettingsChange, Truncate};
+pub use admin::{Before, Description, Loss, SettingsChange, Truncate};
 pub use append::Append;
 pub use control::{ErrorFrame, GoAway};
 pub use counter::{Counter, CounterKind, CounterUnit, Counters};

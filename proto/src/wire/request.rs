@@ -188,7 +188,7 @@ impl ListReply {
 /// DONE: the channel was sealed or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Done {
-    /// After SEAL, the offset after the channel's last record; after DELETE, `None`.
+    /// After SEAL, the offset after the channel's last record; after LOSS, the end of the loss; after DELETE, `None`.
     pub final_offset: Option<Offset>,
 }
 

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::admin::{Description, SettingsChange, Truncate};
+use super::admin::{Description, Loss, SettingsChange, Truncate};
 use super::append::Append;
 use super::control::{ErrorFrame, GoAway};
 use super::cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
@@ -395,6 +395,8 @@ frames! {
         0x32 READERS Readers(Readers) of |it| it.channel.as_ref() => READERS_REPLY, NONE, STATUS;
         /// Returns a channel's settings.
         0x36 DESCRIBE Describe(ChannelName) of |it| Some(it) => DESCRIPTION, NONE, READ;
+        /// Returns the end of the records that a repair has declared lost.
+        0x1F LOSS Loss(Loss) of |it| Some(&it.name) => DONE, NONE, READ;
         /// Takes a cursor over, creating it if asked to.
         0x38 CURSOR_TAKE CursorTake(CursorTake) of |it| Some(&it.key.channel) => CURSOR_REPLY, RECEIVES, CURSORS;
         /// Commits a position to a cursor.

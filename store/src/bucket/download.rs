@@ -13,7 +13,7 @@ use netchan_proto::{Instant, LogId};
 
 use super::files::{self, disk_error, failed};
 use crate::disk::{Disk, Open, if_found};
-use crate::link::tombstones;
+use crate::link::{repaired, tombstones};
 use crate::log::segment::HEAD_LEN;
 use crate::{StoreOptions, meta, parallel};
 
@@ -82,6 +82,8 @@ pub(super) struct Download {
     closed: Closed,
     /// The files on the disk. With a segment, how many of its bytes are known to be those of the bucket.
     local: BTreeMap<FileName, u64>,
+    /// Segments that are to replace the bucket's.
+    repaired: BTreeSet<FileName>,
     /// The bucket's small files when they were last compared.
     small: BTreeMap<FileName, Bytes>,
     unsynced: BTreeSet<FileName>,
@@ -107,7 +109,16 @@ impl Download {
         closed: Closed,
     ) -> Result<Download, BucketError> {
         let files = files::list(&*disk)?;
+        let mut repaired = BTreeSet::new();
+        for file in repaired::list(&*disk).map_err(failed("listing", "replica"))? {
+            if comparison != Comparison::Copy && files.contains(&file) {
+                repaired.insert(file);
+            } else {
+                repaired::remove(&*disk, file).map_err(failed("clearing", "replica"))?;
+            }
+        }
         Ok(Download {
+            repaired,
             disk,
             comparison,
             closed,
@@ -157,6 +168,14 @@ impl Download {
             }
         }
         for &file in manifest.segments.keys() {
+            if self.repaired.contains(&file) {
+                continue;
+            }
+            // The owner has replaced it after a repair.
+            if let Some(known) = self.local.get_mut(&file).filter(|known| **known > manifest.len_of(file)) {
+                *known = 0;
+                self.unsynced.insert(file);
+            }
             if !self.is_evicted(manifest, file) && self.local.get(&file) != Some(&manifest.len_of(file)) {
                 self.compare(manifest, file, &mut plan)?;
             }

@@ -138,7 +138,7 @@ impl Engine {
             self.progress = now;
         }
         if !self.role.is_final() {
-            self.chain.set_time(self.options.clock.now());
+            self.chain.set_time(self.options.clock.now(), self.options.clock.steady());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
             self.mark_entry();
             let is_sending = matches!(self.chain.stage(), Stage::Claiming | Stage::Appending);
@@ -193,12 +193,9 @@ impl Engine {
                     if !follower.is_in_use {
                         track_files(&*self.disk, &self.tracker, manifest)?;
                     }
-                    let mut owner = Owner::new(&self.disk, &self.tracker, &self.options, manifest, now);
+                    let mut owner = Owner::new(&self.disk, &self.tracker, &self.options, &self.chain, now)?;
                     owner.reads.bytes_fetched = follower.bytes_fetched();
                     self.side = Side::Owner(Box::new(owner));
-                    if manifest.changed == 0 && manifest.claims.len() > 1 {
-                        self.chain.clean_up(now); // what interrupted first uploads have left
-                    }
                 }
                 (Event::Fetched(id, reply), Side::Owner(owner)) => owner.handle_fetched(id, reply),
                 (Event::Stored(number), Side::Owner(owner)) => {

@@ -9,6 +9,7 @@
 //! | `files` | reads the directory's files, and compares them with the bucket's |
 //! | `download` | makes the directory match the bucket |
 //! | `selection`, `salvage` | the files of a selective restore; repairs them, and reports the losses |
+//! | `first_upload` | notes the stored objects of a first upload, which goes on after a kill |
 //! | `upload` | turns changes into data objects and entries |
 //! | `reads`, `unpin`, `upkeep` | fetches evicted segments for readers, and to move them; evicts and cleans up |
 //! | `follower`, `owner` | a node before and after its claim |
@@ -20,6 +21,7 @@
 mod download;
 mod engine;
 mod files;
+mod first_upload;
 mod follower;
 mod options;
 mod owner;

@@ -62,16 +62,16 @@ impl Owner {
         disk: &Arc<dyn Disk>,
         tracker: &Arc<Tracker>,
         options: &BucketOptions,
-        manifest: &Manifest,
+        chain: &Chain,
         now: Instant,
-    ) -> Owner {
-        Owner {
+    ) -> Result<Owner, BucketError> {
+        Ok(Owner {
             tracker: Arc::clone(tracker),
             options: options.clone(),
-            upload: Upload::new(Arc::clone(disk), Arc::clone(tracker), options.clone(), manifest),
+            upload: Upload::new(Arc::clone(disk), Arc::clone(tracker), options.clone(), chain)?,
             reads: Reads::default(),
             upkeep: Upkeep::new(Arc::clone(disk), Arc::clone(tracker), now),
-        }
+        })
     }
 
     /// With `hurries` the node is stopping, and with `may_end` the bucket has all changes of its store. Says whether it has ended.

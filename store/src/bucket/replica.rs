@@ -15,7 +15,7 @@ use super::salvage::Restored;
 use super::selection::Selection;
 use crate::disk::{Disk, DiskLock};
 use crate::link::trace::Whereabouts;
-use crate::link::{Hook, Link, Tracker};
+use crate::link::{Hook, Link, Tracker, repaired};
 use crate::meta::failed;
 use crate::store::identity::Identities;
 use crate::{Store, StoreError, StoreOptions};
@@ -212,7 +212,8 @@ pub fn restore(
 }
 
 /// Compares every byte of a data directory with its bucket, and fetches what is damaged or missing. Blocks, and calls `progress`
-/// meanwhile. Call it before [`repair`](crate::repair), which declares damaged records lost.
+/// meanwhile. Call it before [`repair`](crate::repair), which declares damaged records lost. The next owner then replaces the repaired
+/// segments in the bucket.
 ///
 /// # Errors
 /// [`StoreError::Bucket`], [`StoreError::Locked`]. Another call continues.
@@ -221,7 +222,9 @@ pub fn mend(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, &BucketOptions::new(bucket), Goal::Mend, None, progress).map(|mended| mended.status)
+    let mended = download(Arc::clone(&disk), &BucketOptions::new(bucket), Goal::Mend, None, progress)?;
+    repaired::note_mend(&*disk).map_err(failed("writing to", "replica"))?;
+    Ok(mended.status)
 }
 
 /// The URL of the bucket that a data directory was last used with. May run beside a store.

@@ -11,14 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::bucket::{BucketError, Chain, Change, Extent, FileName, Join, Manifest, Object, Stage};
+use netchan_proto::bucket::{BucketError, Chain, Change, Extent, FileName, Join, Object, Stage};
 use netchan_proto::{Instant, LogId};
 
 use super::files::{self, failed};
+use super::first_upload::FirstUpload;
 use super::options::BucketOptions;
 use crate::disk::{Disk, DiskFile, Open};
 use crate::error::is_short_of_files;
-use crate::link::{Cut, Ticket, Tracker, Update, tombstones};
+use crate::link::{Cut, Ticket, Tracker, Update, repaired, tombstones};
 
 /// Extents of the largest size that fill a data object.
 const EXTENTS_PER_OBJECT: usize = 8;
@@ -33,6 +34,8 @@ const HEARTBEATS: u32 = 5;
 
 /// Segments that are kept open so that retention cannot take them.
 const MAX_HELD: usize = 128;
+/// The object of an extent whose bytes are still in the buffer.
+const BUFFERED: Object = Object::Entry(0);
 
 /// Changes that go into one entry.
 #[derive(Default)]
@@ -43,6 +46,8 @@ struct Draft {
     /// The end of its cut; `None` for joins.
     ticket: Option<Ticket>,
     removed: Vec<FileName>,
+    /// Segments that it replaces as a whole.
+    repaired: Vec<FileName>,
     /// Logs of which a segment was removed before it was read.
     outrun: BTreeSet<LogId>,
     /// By how much it makes segments grow, and when the first of its changes was seen.
@@ -72,6 +77,7 @@ pub(super) struct Upload {
     first_buffered: usize,
     next_object: u64,
     storing: BTreeSet<u64>,
+    first: Option<FirstUpload>,
     /// Finished drafts, of which the first `appending` are in the entry on its way.
     drafts: VecDeque<Draft>,
     appending: usize,
@@ -92,22 +98,34 @@ impl Upload {
         disk: Arc<dyn Disk>,
         tracker: Arc<Tracker>,
         options: BucketOptions,
-        manifest: &Manifest,
-    ) -> Upload {
-        Upload {
+        chain: &Chain,
+    ) -> Result<Upload, BucketError> {
+        let manifest = chain.manifest();
+        let mut lens: BTreeMap<_, _> =
+            manifest.segments.keys().map(|file| (*file, manifest.len_of(*file))).collect();
+        // The first cut has all files, so one entry removes a repaired segment and appends it again.
+        let mut draft = Draft::default();
+        for file in repaired::list(&*disk).map_err(failed("listing", "replica"))? {
+            draft.changes.extend(lens.remove(&file).map(|_| Change::Remove(file)));
+            draft.repaired.push(file);
+        }
+        repaired::forget_mend(&*disk).map_err(failed("clearing", "replica"))?;
+        let first = FirstUpload::resume(&disk, chain);
+        Ok(Upload {
             disk,
             tracker,
             options,
-            lens: manifest.segments.keys().map(|file| (*file, manifest.len_of(*file))).collect(),
+            lens,
             small: manifest.small.clone(),
             changed_since: None,
-            draft: Draft::default(),
+            draft,
             tasks: BTreeMap::new(),
             needs_next_cut: false,
             held: BTreeMap::new(),
             buffer: Vec::new(),
             first_buffered: 0,
-            next_object: 0,
+            next_object: first.as_ref().map_or(0, |first| first.first_object),
+            first,
             storing: BTreeSet::new(),
             drafts: VecDeque::new(),
             appending: 0,
@@ -116,7 +134,7 @@ impl Upload {
             has_caught_up: false,
             trouble: None,
             unreadable_since: None,
-        }
+        })
     }
 
     /// Starts the requests that are due. With `hurries`, small changes do not wait for the interval.
@@ -239,10 +257,11 @@ impl Upload {
             self.held.get(&file).cloned().map_or_else(|| self.disk.open(&file.to_string(), Open::Read), Ok);
         match open.and_then(|open| files::read_open(&*open, pos, (end - pos) as usize)) {
             Ok(bytes) => {
-                let extent = self.buffer(pos, &bytes);
+                let stored = self.first.as_mut().and_then(|first| first.take(file, pos, &bytes));
+                let extent = stored.unwrap_or_else(|| self.buffer(pos, &bytes));
                 self.draft.changes.push(Change::Append(file, extent));
-                self.lens.insert(file, end);
-                if end == len {
+                self.lens.insert(file, extent.end());
+                if extent.end() == len {
                     self.tasks.remove(&file);
                     self.held.remove(&file);
                 }
@@ -304,12 +323,14 @@ impl Upload {
     fn buffer(&mut self, pos: u64, bytes: &[u8]) -> Extent {
         let (offset, len) = (self.buffer.len() as u32, bytes.len() as u32);
         self.buffer.extend_from_slice(bytes);
-        Extent { pos, len, hash: Extent::hash_of(bytes), object: Object::Entry(0), offset, object_len: 0 }
+        Extent { pos, len, hash: Extent::hash_of(bytes), object: BUFFERED, offset, object_len: 0 }
     }
 
     fn take_buffer(&mut self, object: Object) -> Bytes {
         for change in &mut self.draft.changes[self.first_buffered..] {
-            if let Change::Append(_, extent) | Change::Move(_, extent) = change {
+            if let Change::Append(_, extent) | Change::Move(_, extent) = change
+                && extent.object == BUFFERED
+            {
                 (extent.object, extent.object_len) = (object, self.buffer.len() as u32);
             }
         }
@@ -318,8 +339,13 @@ impl Upload {
     }
 
     fn store(&mut self, chain: &mut Chain, now: Instant) {
-        let (term, number) = (chain.manifest().term(), self.next_object);
-        chain.store(number, self.take_buffer(Object::Data { term, number }), now);
+        let number = self.next_object;
+        let object = Object::Data { term: chain.manifest().term(), number };
+        let first_change = self.first_buffered;
+        chain.store(number, self.take_buffer(object), now);
+        if let Some(first) = &mut self.first {
+            first.handle_sent(object, number, &self.draft.changes[first_change..]);
+        }
         self.storing.insert(number);
         self.next_object += 1;
     }
@@ -356,12 +382,22 @@ impl Upload {
 
     pub(super) fn handle_stored(&mut self, number: u64) {
         self.storing.remove(&number);
+        if let Some(first) = &mut self.first {
+            first.handle_stored(number);
+        }
     }
 
     /// Says whether the entry was more than a heartbeat.
     pub(super) fn handle_appended(&mut self) -> bool {
         let count = std::mem::take(&mut self.appending);
         for draft in self.drafts.drain(..count) {
+            if let Some(first) = self.first.take() {
+                first.finish();
+            }
+            for file in draft.repaired {
+                // A mark that stays costs another upload.
+                let _ = repaired::remove(&*self.disk, file);
+            }
             self.tracker.confirm(draft.ticket.unwrap_or_default());
             draft.removed.into_iter().for_each(|file| tombstones::forget(&*self.disk, file));
             self.has_caught_up = true;

@@ -5,6 +5,7 @@
 //! | `file` | `replica/link`: the bucket of a data directory, and how the two relate |
 //! | `trace` | the place of an owner's directory and its last entry, by which a copy is told from it |
 //! | `tombstones` | marks of removed files, by which a removal is told from a loss |
+//! | `repaired` | marks of segments that replace those of the bucket |
 //! | `blocks` | bytes of evicted segments in memory |
 //! | `lease` | the time until which no follower can have taken over |
 //! | `tracker` | the durable changes that the bucket lacks, and who waits for them |
@@ -14,6 +15,7 @@ pub(crate) mod blocks;
 mod disk;
 mod file;
 mod lease;
+pub(crate) mod repaired;
 pub(crate) mod tombstones;
 pub(crate) mod trace;
 mod tracker;

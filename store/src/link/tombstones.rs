@@ -15,7 +15,11 @@ use crate::reserve;
 const SUFFIX: &str = ".gone";
 
 fn path(file: FileName) -> String {
-    format!("{DIR}/{}{SUFFIX}", file.to_string().replace('/', "-"))
+    mark_path(file, SUFFIX)
+}
+
+pub(super) fn mark_path(file: FileName, suffix: &str) -> String {
+    format!("{DIR}/{}{suffix}", file.to_string().replace('/', "-"))
 }
 
 /// Marks a file durably, before it is removed.
@@ -30,10 +34,15 @@ pub(super) fn add(disk: &dyn Disk, file: FileName) -> io::Result<()> {
 }
 
 pub(crate) fn list(disk: &dyn Disk) -> io::Result<BTreeSet<FileName>> {
+    marked(disk, SUFFIX)
+}
+
+/// The files that have a mark with this suffix.
+pub(super) fn marked(disk: &dyn Disk, suffix: &str) -> io::Result<BTreeSet<FileName>> {
     let names = if_found(disk.list(DIR))?.unwrap_or_default();
     Ok(names
         .iter()
-        .filter_map(|name| FileName::parse(&name.strip_suffix(SUFFIX)?.replace('-', "/")))
+        .filter_map(|name| FileName::parse(&name.strip_suffix(suffix)?.replace('-', "/")))
         .collect())
 }
 

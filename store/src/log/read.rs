@@ -125,6 +125,17 @@ impl Log {
             _ => None,
         }
     }
+
+    /// The end of the records that a repair has declared lost, if the one at `at` is among them. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`LogError::Io`].
+    #[doc(hidden)]
+    pub fn declared_loss(&self, at: Offset) -> Result<Option<Offset>, LogError> {
+        let Ok(Extent { segment, .. }) = self.0.extent(at) else { return Ok(None) };
+        let head = segment.head(&*self.0.env.disk).map_err(|error| self.0.read_error(&segment, error))?;
+        Ok(head.and_then(|head| head.lost_to).filter(|to| at < *to))
+    }
 }
 
 impl LogCore {

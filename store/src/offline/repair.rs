@@ -16,11 +16,12 @@ use super::verify::stands_for;
 use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
 use crate::journal::{self, Damage, Journal, Overlay};
+use crate::link::repaired;
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
 use crate::store::directory::is_marked;
 use crate::store::lock_directory;
-use crate::{StoreError, quarantine};
+use crate::{StoreError, quarantine, run_mark};
 
 /// Repairs the logs of the channels `names`; or, if it is empty, all logs, the state log and the node's identity. A dry run changes
 /// nothing and reports the same. Calls `each` with the report of every log, and `progress` while it reads.
@@ -53,6 +54,7 @@ pub fn repair(
         return Err(StoreError::Renewing);
     }
     let mut found = journal::salvage(disk)?;
+    run_mark::check(disk)?;
     let damage = std::mem::take(&mut found.damage);
     let overlay = is_dry_run.then(|| Overlay::new(disk, std::mem::take(&mut found)));
     let disk = overlay.as_ref().map_or(disk, |overlay| overlay);
@@ -109,7 +111,7 @@ pub fn repair(
         }
         each(repair.report);
     }
-    Ok(())
+    if is_dry_run { Ok(()) } else { repaired::forget_mend(disk).map_err(failed("clearing", "replica")) }
 }
 
 /// Repairs one log, whose records before `durable` were durable. The caller has locked the data directory.

@@ -16,6 +16,7 @@ use super::segment_scan::{History, MAX_PIECES, Piece, Pieces, SegmentScan, is_ze
 use crate::StoreError;
 use crate::disk::read::read_exactly;
 use crate::disk::{Disk, DiskFile, Open};
+use crate::link::repaired;
 use crate::log::CloseNote;
 use crate::log::scan::{Location, Window, search};
 use crate::log::segment::{HEAD_LEN, NewHead, Segment, SegmentHead, base_of, file_name};
@@ -275,6 +276,7 @@ impl LogRepair<'_, '_> {
             if !self.repair.is_dry_run {
                 let copied = TornTail::whole(&name, bytes).copy_aside(self.disk, self.dir, &*segment.file);
                 copied.map_err(failed("setting aside", &segment.path))?;
+                repaired::add(self.disk, &segment.path).map_err(failed("marking", &segment.path))?;
             }
         }
         let mut created = Vec::new();

@@ -15,13 +15,14 @@ use super::close_notes::close_notes;
 use super::files::{file_exists, has_entries, read_decoded, segment_bytes, segments};
 use super::verify_report::{VerifyProgress, VerifyReport};
 use super::verify_segment::{Chain, SegmentCheck};
-use crate::StoreError;
 use crate::disk::{Disk, Open, if_found};
 use crate::journal::{self, Damage, Overlay};
+use crate::link::Link;
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
 use crate::meta::{self, Meta, join};
 use crate::store::directory::is_marked;
+use crate::{StoreError, run_mark};
 
 /// Reads and checks the logs of the channels `names`, or all logs and the state log if it is empty. Calls `each` with the report of
 /// every log, and `progress` while it reads. The name of a channel stands for its partitions too.
@@ -52,12 +53,15 @@ pub fn verify(
     }
     let (damaged_journal, disk) = with_journal(disk).map_err(io::Error::other)?;
     let disk = &disk;
+    run_mark::check(disk).map_err(io::Error::other)?;
     let logs = find_logs(disk, names)?;
     let notes = close_notes(disk)?;
     let total = logs.iter().map(|(_, dir)| segment_bytes(disk, dir)).sum();
     if names.is_empty() {
         verify_node(disk)?.into_iter().chain(damaged_journal).for_each(&mut each);
     }
+    // A damaged link may be that of a directory that evicts.
+    let evicts = Link::load(disk).map_or(true, |link| link.is_some_and(|link| link.evicts));
     let mut read = 0;
     for (name, dir) in logs {
         let log = name.as_ref().map_or_else(|| dir.clone(), ToString::to_string);
@@ -66,7 +70,7 @@ pub fn verify(
             progress(VerifyProgress { log: &log, read: read.min(total), total });
         };
         let closed = notes.get(&dir).copied().unwrap_or_default();
-        if let Some(report) = verify_log(disk, &dir, name, closed, &mut progress)? {
+        if let Some(report) = verify_log(disk, &dir, name, closed, evicts, &mut progress)? {
             each(report);
         }
     }
@@ -160,6 +164,7 @@ fn verify_log(
     dir: &str,
     name: Option<ChannelName>,
     closed: CloseNote,
+    evicts: bool,
     progress: &mut dyn FnMut(u64),
 ) -> io::Result<Option<VerifyReport>> {
     read_decoded(disk, &join(dir, "clock"), |_| Some(()))?; // for its format
@@ -173,6 +178,10 @@ fn verify_log(
     let start = meta.as_ref().map(|meta| meta.start);
     let mut chain = Chain::new(meta.map(|meta| meta.id), closed.durable);
     let segments = segments(disk, dir)?;
+    if evicts && report.name.is_some() {
+        let oldest = segments.first().map(|(_, base)| *base);
+        report.unchecked = start.zip(oldest).filter(|(start, oldest)| start < oldest);
+    }
     if segments.is_empty() && closed.durable > Offset::ZERO && has_entries(disk, dir) {
         report.add_problem(dir, 0, Some((Offset::ZERO, closed.durable)), "there is no segment");
     }

@@ -39,6 +39,8 @@ pub struct VerifyReport {
     pub offsets: Option<(Offset, Offset)>,
     /// Records that a repair has declared lost: the first offset, and the one after the last.
     pub declared: Vec<(Offset, Offset)>,
+    /// Records before the oldest segment of a directory that evicts segments. Only its bucket can have them, so they were not read.
+    pub unchecked: Option<(Offset, Offset)>,
     /// Whether the log ends with a seal.
     pub sealed: bool,
     /// The digest in the seal.

@@ -48,6 +48,7 @@ use crate::log::pins::RetentionPins;
 use crate::log::{CloseNote, Env, Reading};
 use crate::meta::failed;
 use crate::reserve::STATE_DIR;
+use crate::run_mark;
 use crate::sync::{Mutex, locked};
 use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, parallel, reserve};
 
@@ -139,7 +140,7 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`], [`StoreError::Renewing`],
-    /// [`StoreError::NeedsBucket`], [`StoreError::ForeignJournal`].
+    /// [`StoreError::NeedsBucket`], [`StoreError::ForeignJournal`], [`StoreError::Mixed`].
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Store, StoreError> {
         Store::open_with(disk, options, false)
     }
@@ -175,6 +176,7 @@ impl Store {
         let mut identities = Identities::new(options.seed);
         let is_read_only = disk.is_read_only();
         let mut found = journal::read(&*disk)?;
+        run_mark::check(&*disk)?;
         let has_journal = found.has_files;
         let disk = if is_read_only {
             for damage in &found.damage {
@@ -244,6 +246,7 @@ impl Store {
         let state =
             StateLog::open(&env, STATE_DIR, &state_meta, names).inspect_err(|_| env.committer.stop())?;
         if !is_read_only {
+            let _ = run_mark::advance(&*env.disk);
             reserve::create(&*env.disk);
         }
         tracing::info!(disk = ?env.disk, %node, channels = metas.len(), "opened the data directory");
@@ -378,6 +381,11 @@ impl Store {
         self.0.state.close();
         if let Err(error) = self.0.env.journal.close() {
             tracing::error!(%error, "cannot empty the commit journal: the next start does, and earlier releases refuse the directory until then");
+        }
+        if !self.0.env.is_read_only {
+            // A snapshot of this run is older than the closed directory.
+            let disk = &*self.0.env.disk;
+            let _ = disk.sync_dir("").and_then(|()| run_mark::advance(disk));
         }
         self.0.env.activity.stop_watching();
         tracing::info!(disk = ?self.0.env.disk, "closed the data directory");

@@ -71,7 +71,7 @@ fn the_directory_holds_what_the_spec_says_and_rubbish_in_it_is_no_log() {
     let log = write(&disk);
     let mut names = disk.list("").unwrap();
     names.sort();
-    assert_eq!(names, ["LOCK", "channels", "node", "reserve", "state"]);
+    assert_eq!(names, ["LOCK", "channels", "node", "reserve", "run", "run.6", "state"]);
     assert_eq!(disk.list("channels").unwrap(), [log.id().to_string()]);
     let dir = format!("channels/{}", log.id());
     for name in ["123.log", "00000000000000000001.log.bad", "notes.txt"] {

@@ -63,6 +63,7 @@ mod seal_digest;
 mod sim_disk;
 mod state_log;
 mod truncation;
+mod unpacking;
 mod upkeep;
 mod verify;
 mod visibility;

@@ -90,7 +90,7 @@ impl Chain {
         if self.requests.has(|purpose| matches!(purpose, Purpose::Clean(_) | Purpose::Date(..))) {
             return;
         }
-        let Some(stamp) = self.stamp else {
+        let Some(stamp) = self.current_stamp() else {
             return self
                 .cleaner
                 .garbage
@@ -100,7 +100,7 @@ impl Chain {
         };
         let last = self.cleaner.garbage.as_ref().map_or(0, |garbage| garbage.checkpoint);
         if last > self.cleaner.deleting.checkpoint {
-            let purpose = Purpose::Clean(Cleaning::ListHistory { start: stamp.start(self.time), last });
+            let purpose = Purpose::Clean(Cleaning::ListHistory { start: stamp.start(), last });
             self.requests.add(purpose, Request::List { folder: "checkpoint" }, now);
         }
     }
@@ -116,7 +116,7 @@ impl Chain {
         let all_needed = self.manifest.needed();
         for end in garbage.ends() {
             // The objects of a history are too many to list each time.
-            let (folder, end) = (end.folder(), self.stamp.map(|_| end));
+            let (folder, end) = (end.folder(), self.stamp.is_some().then_some(end));
             let is_listed =
                 |object: &Object| object.folder() == folder && end.is_none_or(|end| *object < end);
             let needed = all_needed.iter().copied().filter(is_listed).collect();

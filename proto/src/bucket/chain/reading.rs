@@ -38,6 +38,15 @@ pub(super) enum Reading {
     Entries {
         checkpoint: u64,
     },
+    /// Lists the same entries, of which the newest says how the clock was set.
+    Newest {
+        checkpoint: u64,
+    },
+    /// Reads that entry, or one before it down to `last`.
+    Shifts {
+        number: u64,
+        last: u64,
+    },
     Checkpoint(u64),
     /// Reads the entry of the checkpoint, or one before it.
     Stamp(u64),
@@ -48,6 +57,8 @@ pub(super) enum Reading {
 pub(super) struct Reader {
     /// `None` for a node that follows the chain.
     wanted: Option<Wanted>,
+    /// The wanted time as the chain's time, once the newest stamp is known.
+    chain_time: Option<Timestamp>,
     /// The newest entry that is known to exist, and the newest that was asked for.
     listed: u64,
     asked: u64,
@@ -79,7 +90,7 @@ impl Reader {
     }
 
     fn at(&self) -> Option<Timestamp> {
-        self.wanted?.at
+        self.chain_time.or(self.wanted?.at)
     }
 
     fn salvages(&self) -> bool {
@@ -130,7 +141,7 @@ impl Chain {
     /// The time of the newest known entry, if its owner keeps a history.
     #[must_use]
     pub fn uploaded_at(&self) -> Option<Timestamp> {
-        self.stamp.map(|stamp| stamp.time)
+        self.stamp.as_ref().map(Stamp::clock)
     }
 
     /// The damaged entry before which a salvage has ended. All later changes are lost.
@@ -156,6 +167,10 @@ impl Chain {
                 let usable: Vec<u64> = usable.collect();
                 let checkpoint = usable.iter().copied().max().unwrap_or(0);
                 match (suspected, self.reader.at()) {
+                    (None, Some(_)) if self.reader.chain_time.is_none() => {
+                        let list = Request::List { folder: "journal" };
+                        self.requests.add(Purpose::Read(Reading::Newest { checkpoint }), list, now);
+                    }
                     (None, Some(time)) => self.search(Search::new(time, usable.into_iter()), now)?,
                     (None, None) => self.list_entries(checkpoint, now),
                     (Some(_), None) if checkpoint > self.manifest.number => self.begin_at(checkpoint, now),
@@ -180,6 +195,21 @@ impl Chain {
             Reading::Entries { checkpoint } => {
                 self.reader.listed = self.reader.passed_over.keys().copied().fold(newest(&outcome), u64::max);
                 self.begin_at(checkpoint, now);
+            }
+            Reading::Newest { checkpoint } => {
+                let number = newest(&outcome).max(checkpoint);
+                self.read_shifts(number, number.saturating_sub(STAMP_TRIES), now);
+            }
+            Reading::Shifts { number, last } => {
+                match bytes(outcome).and_then(|bytes| Entry::decode(&bytes).ok()) {
+                    None if number > last => self.read_shifts(number - 1, last, now),
+                    entry => {
+                        let stamp = entry.as_ref().and_then(Stamp::of);
+                        self.reader.chain_time =
+                            self.reader.at().map(|at| stamp.map_or(at, |stamp| stamp.time_at(at)));
+                        self.list_checkpoints(None, now);
+                    }
+                }
             }
             Reading::Checkpoint(number) => match bytes(outcome).map(|bytes| decode(number, &bytes)) {
                 Some(Ok(manifest)) => self.load(manifest, now),
@@ -265,6 +295,10 @@ impl Chain {
         self.get(Purpose::Read(Reading::Stamp(number)), Object::Entry(number), now);
     }
 
+    fn read_shifts(&mut self, number: u64, last: u64, now: Instant) {
+        self.get(Purpose::Read(Reading::Shifts { number, last }), Object::Entry(number), now);
+    }
+
     fn read_ahead(&mut self, now: Instant) {
         let (Reader { wanted, listed, found, .. }, number) = (&self.reader, self.manifest.number);
         let last = match wanted {
@@ -295,7 +329,11 @@ impl Chain {
             if let Some(later) =
                 Stamp::of(&entry).filter(|stamp| self.reader.at().is_some_and(|at| stamp.time > at))
             {
-                return self.stamp.ok_or(BucketError::BeforeHistory(later.time)).map(|_| self.catch_up(now));
+                if self.stamp.is_none() {
+                    return Err(BucketError::BeforeHistory(later.clock()));
+                }
+                self.catch_up(now);
+                return Ok(());
             }
             self.apply(entry, bytes, now)?;
         }

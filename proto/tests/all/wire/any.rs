@@ -592,6 +592,9 @@ fn administration() -> BoxedStrategy<Message> {
         keep().prop_map(|value| Message::Request(Request::Change(value))),
         (name(), before)
             .prop_map(|(name, before)| Message::Request(Request::Truncate(Truncate { name, before }))),
+        (name(), 0..u64::MAX).prop_map(|(name, at)| Message::Request(Request::Loss(
+            netchan_proto::wire::Loss { name, at: Offset(at) }
+        ))),
         name().prop_map(|value| Message::Request(Request::Describe(value))),
         description,
     ]

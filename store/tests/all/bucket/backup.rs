@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use netchan_proto::Offset;
-use netchan_store::bucket::{BucketRole, mend};
+use netchan_store::bucket::{BucketMode, BucketRole, mend};
 use netchan_store::disk::Disk;
-use netchan_store::{LogError, Retention};
+use netchan_store::{LogError, Retention, VerifyReport, repair, verify};
 
 use super::*;
 use crate::rig::{segment, sim_disk, try_open};
@@ -95,6 +95,116 @@ fn damage_in_an_old_segment_does_not_spread_and_is_mended() {
     assert!(mend(Arc::new(disk.clone()), Arc::new(bucket), &mut |_| ()).unwrap().fetched_bytes > 0);
     disk.lose_all();
     assert_eq!(stored(&disk), records(0..24));
+}
+
+fn reports(disk: &SimDisk) -> Vec<VerifyReport> {
+    let mut reports = Vec::new();
+    verify(disk, &[name("a")], |report| reports.push(report), |_| ()).unwrap();
+    reports
+}
+
+// NC-BKT-072
+#[test]
+fn a_repair_replaces_segments_that_were_damaged_before_their_upload() {
+    // The head, the first batch and a later one of a closed segment, and a batch of the newest.
+    for (base, at) in [(7, 20), (7, 4300), (7, 5600), (21, 5000)] {
+        let (disk, bucket) = (sim_disk(1), Memory::default());
+        let store = open(&disk);
+        let log = send(&store, 0..24);
+        store.close();
+        flip(&disk, &segment(&log, base), at);
+        Owner::start(&disk, &bucket.options()).unwrap().close();
+        let copy = sim_disk(2);
+        let follower =
+            Replica::start(Arc::new(copy.clone()), &bucket.options().mode(BucketMode::Safe)).unwrap();
+        let has_segment = || {
+            copy.contents(&segment(&log, base)).is_some_and(|copied| {
+                let own = disk.contents(&segment(&log, base)).unwrap();
+                copied.get(..4096) == own.get(..4096)
+            })
+        };
+        until(has_segment);
+
+        for _ in 0..2 {
+            mend(Arc::new(disk.clone()), Arc::new(bucket.clone()), &mut |_| ()).unwrap();
+            repair(&disk, &[], false, |_| (), |_| ()).unwrap();
+        }
+        disk.lose_all();
+        let repaired = reports(&disk);
+        assert!(repaired[0].is_intact());
+        for _ in 0..2 {
+            Owner::start(&disk, &bucket.options()).unwrap().close();
+            assert_eq!((reports(&disk), reports(&bucket.restored())), (repaired.clone(), repaired.clone()));
+            // A running follower notices a segment that has become shorter.
+            if at == 4300 {
+                until(has_segment);
+            }
+        }
+        assert!(
+            !disk.list("replica").unwrap().iter().any(|name| name.ends_with(".repaired") || name == "mended")
+        );
+        drop(follower);
+    }
+}
+
+// NC-BKT-072
+#[test]
+fn a_repair_without_a_mend_leaves_the_intact_copy_in_the_bucket() {
+    let (disk, bucket, log) = backed_up(24);
+    disk.overwrite(&segment(&log, 7), vec![0; 5000]);
+    repair(&disk, &[], false, |_| (), |_| ()).unwrap();
+    Owner::start(&disk, &bucket.options()).unwrap().close();
+    assert_eq!(stored(&bucket.restored()), records(0..24));
+}
+
+#[test]
+fn verify_names_the_evicted_records_that_it_leaves_out() {
+    let (disk, bucket, log) = backed_up(24);
+    disk.remove_file(&segment(&log, 0)).unwrap();
+    assert_eq!(reports(&disk)[0].unchecked, None);
+    let owner = Owner::start(&disk, &bucket.options().local_size(0)).unwrap();
+    until(|| disk.contents(&segment(&log, 14)).is_none());
+    owner.close();
+    assert_eq!(reports(&disk)[0].unchecked, Some((Offset(0), Offset(21))));
+}
+
+// NC-BKT-073
+#[test]
+fn a_first_upload_goes_on_after_each_kill() {
+    let (mut disk, bucket) = (sim_disk(1), Memory::default());
+    let store = open(&disk);
+    send(&store, 0..300);
+    store.close();
+    let (options, now) = (bucket.options().scaled(1024, 1000), netchan_proto::Instant(0));
+    let data = || bucket.objects().keys().filter(|name| name.starts_with("data")).count();
+    for run in 1..=2 {
+        let (replica, mut engine) =
+            Replica::simulate(Arc::new(disk.clone()), &options, [run; 16], Box::new(|| ()), now).unwrap();
+        let mut store = None;
+        while data() < 15 * usize::from(run) {
+            engine.step(now);
+            if let Some((id, request)) = engine.poll_request(now) {
+                let (sender, reply) = std::sync::mpsc::channel();
+                bucket.send(request, Box::new(move |reply| sender.send(reply).unwrap()));
+                engine.handle_reply(id, reply.recv().unwrap(), now);
+            }
+            if store.is_none() && replica.role() == BucketRole::Owner {
+                store = Some(replica.open_store(StoreOptions::default()).unwrap());
+            }
+        }
+        disk = disk.fork(run.into());
+        disk.kill();
+    }
+    let owner = Owner::start(&disk, &options).unwrap();
+    owner.uploaded();
+    let status = owner.replica.status();
+    assert!(status.uploaded_bytes < status.local_bytes * 2 / 3, "{status:?}");
+    owner.close();
+    for _ in 0..3 {
+        Owner::start(&disk, &options).unwrap().close();
+    }
+    assert_eq!(stored(&bucket.restored()), records(0..300));
+    assert!(disk.contents("replica/stored").is_none());
 }
 
 // NC-BKT-041 NC-BKT-030

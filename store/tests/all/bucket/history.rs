@@ -64,12 +64,86 @@ fn a_deleted_channel_can_be_restored_until_it_leaves_the_history() {
 fn a_stamp_follows_the_bytes_of_segments_and_its_time_never_goes_back() {
     let (disk, bucket, _) = backed_up(1);
     assert_eq!(Stamp::of(&last_entry(&bucket)), None);
-    for time in [1, 0] {
+    // The second clock is an hour behind the chain's time, from that time on.
+    for (time, shifts) in [(1, vec![]), (0, [hour(1).0.to_le_bytes(), hour(-1).0.to_le_bytes()].concat())] {
         run(&disk, bucket.options().history(DAY), time, |store| drop(send(store, 0..1)));
         let entry = last_entry(&bucket);
-        assert!(entry.data.ends_with(b"NCSTAMP1\x00\xa0\xb8\x30\x46\x03\0\0\x00\x5c\x26\x05\0\0\0\0"));
-        assert_eq!(Stamp::of(&entry), Some(Stamp { time: hour(1), history: DAY }));
+        let stamp = b"NCSTAMP1\x00\xa0\xb8\x30\x46\x03\0\0\x00\x5c\x26\x05\0\0\0\0";
+        assert!(entry.data.ends_with(&[&stamp[..], &shifts].concat()));
+        assert_eq!(Stamp::of(&entry).map(|stamp| (stamp.time, stamp.history)), Some((hour(1), DAY)));
     }
+}
+
+/// The hours that a clock shows, and those that have passed.
+#[derive(Default)]
+struct SetClock(Mutex<(i64, u64)>);
+
+impl Clock for SetClock {
+    fn now(&self) -> Timestamp {
+        hour(self.0.lock().unwrap().0)
+    }
+
+    fn steady(&self) -> Option<Duration> {
+        Some(Duration::from_hours(self.0.lock().unwrap().1))
+    }
+}
+
+// NC-BKT-070 NC-BKT-071
+#[test]
+fn a_history_expires_by_the_time_that_has_passed_whatever_the_clock_is_set_to() {
+    for wrong_by in [2400, -2400] {
+        let (disk, bucket, _) = backed_up(1);
+        let clock = Arc::new(SetClock(Mutex::new((10, 10))));
+        let options = bucket.options().history(DAY).clock(clock.clone()).scaled(1024, 2);
+        let at = |time| bucket.restore_with(|restore| restore.at(hour(time))).map(|(disk, _)| stored(&disk));
+        let newest_checkpoint =
+            || bucket.objects().keys().rfind(|name| name.starts_with("checkpoint")).cloned();
+        let owner = Owner::start(&disk, &options).unwrap();
+        // Sends a record, and waits for two clean-ups after it.
+        let send_at = |shown: i64, passed: u64, record: u32| {
+            *clock.0.lock().unwrap() = (shown, passed);
+            let change = || {
+                owner.store.state().put(b"k", format!("{:?}", Instant::now()).as_bytes()).unwrap();
+                owner.uploaded();
+            };
+            for round in 0..3 {
+                let before = newest_checkpoint();
+                until(|| {
+                    change();
+                    newest_checkpoint() != before
+                });
+                if round == 0 {
+                    send(&owner.store, record..record + 1);
+                }
+            }
+        };
+        send_at(10, 10, 1);
+        send_at(12 + wrong_by, 12, 2);
+        assert_eq!((at(11).unwrap(), at(13 + wrong_by).unwrap()), (records(0..2), records(0..3)));
+
+        send_at(14, 14, 3);
+        send_at(16, 16, 4);
+        for (time, count) in [(11, 2), (13, 3), (15, 4), (17, 5)] {
+            assert_eq!(at(time).unwrap(), records(0..count), "{time}");
+        }
+
+        send_at(39, 39, 5);
+        owner.close();
+        assert_eq!((refusal(at(11)), at(15).unwrap()), (BucketError::BeforeHistory(hour(14)), records(0..4)));
+    }
+}
+
+// NC-BKT-070
+#[test]
+fn a_start_with_a_clock_that_is_years_ahead_keeps_the_history() {
+    let (disk, bucket, _) = backed_up(1);
+    run(&disk, bucket.options().history(DAY), 10, |store| drop(send(store, 1..2)));
+    run(&disk, bucket.options(), 12, |store| drop(send(store, 2..3)));
+    for time in [100_000, 100_001, 100_002] {
+        run(&disk, bucket.options(), time, |store| drop(send(store, 3..4)));
+    }
+    let (earlier, _) = bucket.restore_with(|restore| restore.at(hour(11))).unwrap();
+    assert_eq!(stored(&earlier), records(0..2));
 }
 
 // NC-BKT-054
@@ -133,7 +207,7 @@ fn the_history_outlives_the_entry_of_the_newest_checkpoint() {
     bucket.objects().retain(|name, _| !name.starts_with("journal") || *name < its_entry);
 
     run(&bucket.successor(), bucket.options(), 5, |_| ());
-    assert_eq!(Stamp::of(&last_entry(&bucket)), Some(Stamp { time: hour(5), history: DAY }));
+    assert_eq!(Stamp::of(&last_entry(&bucket)), Some(Stamp::new(hour(5), DAY)));
     let (earlier, restored) = bucket.restore_with(|restore| restore.at(hour(2))).unwrap();
     assert_eq!((stored(&earlier), restored.uploaded_at), (records(0..6), Some(hour(1))));
 }
