@@ -12,7 +12,7 @@ const COPY_HELP: &str = "\
 What is copied:
   Payloads, keys, headers, event times, and the codec of typed values. As its own time a record gets the time at which it is copied. A channel that still has its first record \
 gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. A new \
-channel gets FROM's --keys, its --queue and the durability sync if FROM has that, except with --all. Options override these, and give it other \
+channel gets FROM's --keys and --queue, except with --all. A TO that is no prefix also gets FROM's durability sync. Options override these, and give it other \
 settings. An existing channel keeps its own, and the copy is refused if those protect less than the options.
 
 What is not copied:

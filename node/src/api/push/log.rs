@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::wire::{Description, Reply, Request};
-use netchan_proto::{ChannelName, Keys, LogInfo, Offset, Position, Start};
+use netchan_proto::{ChannelName, Durability, Keys, LogInfo, Offset, Position, Start};
 
 use super::Push;
 use crate::api::lane::{Lane, Stop, has_records};
@@ -103,7 +103,9 @@ impl<Rt: Runtime> Push<Rt> {
 
     async fn open_sender(&self, log: &LogInfo, source: &Description) -> Result<Sender, Error> {
         let name = self.name_of_copy(&log.name)?;
-        let settings = self.options.settings.for_copy_of(&source.settings, &name);
+        // The hub may choose any durability, since a push counts only durable records, and sends the others again.
+        let needed = source.settings.clone().durability(Durability::Os);
+        let settings = self.options.settings.for_copy_of(&needed, &name);
         let mut builder = self.sender_for(&log.name)?.settings(settings);
         if let Some(content) = source.content.clone() {
             builder = builder.sending(Wanted { content, trust: false });

@@ -105,7 +105,7 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     }
 
     /// Adds settings of the channels that it creates. An existing copy that lacks their protection is refused with
-    /// [`ErrorKind::Unprotected`]. By default a new copy has its source's mode of keys, is a queue if that is one, and syncs if that does.
+    /// [`ErrorKind::Unprotected`]. By default a new copy has its source's mode of keys, and is a queue if that is one.
     /// The hub chooses the other settings.
     pub fn settings(mut self, settings: Settings) -> PushBuilder<Rt> {
         self.options.settings = self.options.settings.and(settings);
