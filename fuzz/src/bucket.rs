@@ -31,7 +31,8 @@ pub fn bucket(data: &[u8]) {
     for extents in manifest.segments.values() {
         assert!(extents[0].pos == 0 && extents.windows(2).all(|pair| pair[0].end() == pair[1].pos));
     }
-    for join in manifest.joins(&manifest.segments.keys().copied().collect::<Vec<_>>(), MAX_EXTENT) {
+    let files: Vec<_> = manifest.segments.keys().copied().collect();
+    for join in manifest.joins(&files, MAX_EXTENT, &std::collections::BTreeSet::new()) {
         assert!((1..=MAX_EXTENT).contains(&join.extents.iter().map(|extent| extent.len).sum()));
     }
 }

@@ -397,11 +397,10 @@ impl Chain {
         event: Event,
         now: Instant,
     ) -> Result<(), BucketError> {
-        let object = Object::Entry(entry.number);
         self.stamp = Stamp::of(&entry);
         self.reader.drop_entries();
         self.cleaner.has_changes |= entry.kind == EntryKind::Claim || !entry.changes.is_empty();
-        self.manifest.apply(entry, hash).map_err(|what| object.damaged(what))?;
+        self.apply_entry(entry, hash)?;
         self.created += 1;
         self.enter(Stage::Idle, now);
         self.events.push_back(event);

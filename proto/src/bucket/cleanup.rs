@@ -6,6 +6,10 @@ use super::entry::Extent;
 use super::manifest::Manifest;
 use super::names::{FileName, Object};
 
+/// The most bytes that one clean-up uploads again because they share an object with deleted records. More would let a
+/// large bucket with many deletions fill its link.
+const MAX_PURGED: u64 = 64 << 20;
+
 /// Consecutive extents of a segment that should become one, in a new data object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
@@ -22,11 +26,11 @@ impl Manifest {
         self.segments.values().flatten().map(|extent| extent.object).chain(claims).collect()
     }
 
-    /// The joins of at most `max_len` bytes that are worth their upload in `files`: of short extents, and of those that keep an entry
-    /// or a mostly unused data object from being deleted.
+    /// The joins of at most `max_len` bytes that are worth their upload in `files`: of short extents, and of those that keep an entry,
+    /// a mostly unused data object or a `purged` one from being deleted.
     #[must_use]
-    pub fn joins(&self, files: &[FileName], max_len: u32) -> Vec<Join> {
-        let must_move = self.pins();
+    pub fn joins(&self, files: &[FileName], max_len: u32, purged: &BTreeSet<Object>) -> Vec<Join> {
+        let must_move = self.pins(purged);
         let stays = |extent: &Extent| extent.len >= max_len / 4 && !must_move(extent);
         let mut joins = Vec::new();
         for &file in files {
@@ -46,25 +50,55 @@ impl Manifest {
         joins
     }
 
-    /// The extents of `files` that keep an entry or a mostly unused data object from being deleted.
-    pub fn pinning<'a>(&'a self, files: &'a [FileName]) -> impl Iterator<Item = (FileName, Extent)> + 'a {
-        let pins = self.pins();
+    /// The extents of `files` that keep an entry, a mostly unused data object or a `purged` one from being deleted.
+    pub fn pinning<'a>(
+        &'a self,
+        files: &'a [FileName],
+        purged: &'a BTreeSet<Object>,
+    ) -> impl Iterator<Item = (FileName, Extent)> + 'a {
+        let pins = self.pins(purged);
         let extents = files
             .iter()
             .flat_map(|&file| self.extents_from(file, 0).iter().map(move |extent| (file, *extent)));
         extents.filter(move |(_, extent)| pins(extent))
     }
 
-    fn pins(&self) -> impl Fn(&Extent) -> bool + use<> {
-        let mut used: BTreeMap<Object, u64> = BTreeMap::new();
-        for extent in self.segments.values().flatten() {
-            *used.entry(extent.object).or_default() += u64::from(extent.len);
-        }
+    fn pins(&self, purged: &BTreeSet<Object>) -> impl Fn(&Extent) -> bool {
+        let uses = self.uses();
         move |extent: &Extent| {
             matches!(extent.object, Object::Entry(_))
-                || used.get(&extent.object).is_some_and(|used| used * 2 < extent.object_len.into())
+                || purged.contains(&extent.object)
+                || uses.get(&extent.object).is_some_and(|it| it.used * 2 < it.len)
         }
     }
+
+    /// The oldest data objects before `end` that have unused bytes, as many as one clean-up may upload again.
+    pub(super) fn partly_used_before(&self, end: Object) -> BTreeSet<Object> {
+        let mut objects = BTreeSet::new();
+        let mut bytes = 0;
+        for (object, Use { used, len }) in self.uses() {
+            if object < end && used < len && bytes < MAX_PURGED {
+                objects.insert(object);
+                bytes += used;
+            }
+        }
+        objects
+    }
+
+    fn uses(&self) -> BTreeMap<Object, Use> {
+        let mut uses = BTreeMap::new();
+        for extent in self.segments.values().flatten() {
+            let unused = Use { used: 0, len: extent.object_len.into() };
+            uses.entry(extent.object).or_insert(unused).used += u64::from(extent.len);
+        }
+        uses
+    }
+}
+
+/// The bytes of an object that segments need, and all of them.
+struct Use {
+    used: u64,
+    len: u64,
 }
 
 /// The objects that neither a stored checkpoint nor any later entry needs. That stays true whoever owns the bucket.

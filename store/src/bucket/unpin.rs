@@ -2,10 +2,10 @@
 //!
 //! Each keeps its bounds, by which readers have cached it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use netchan_proto::Instant;
-use netchan_proto::bucket::{Chain, Extent, FileName, Join, Manifest, RequestId};
+use netchan_proto::bucket::{Chain, Extent, FileName, Join, Manifest, Object, RequestId};
 
 use super::upload::Upload;
 
@@ -23,8 +23,8 @@ pub(super) struct Unpin {
 
 impl Unpin {
     /// Chooses the extents of the `evicted` segments, object by object.
-    pub(super) fn begin(&mut self, manifest: &Manifest, evicted: &[FileName]) {
-        let mut extents: Vec<_> = manifest.pinning(evicted).collect();
+    pub(super) fn begin(&mut self, manifest: &Manifest, evicted: &[FileName], purged: &BTreeSet<Object>) {
+        let mut extents: Vec<_> = manifest.pinning(evicted, purged).collect();
         extents.sort_by_key(|(_, extent)| extent.object);
         self.waiting = extents.into_iter().take(MAX_MOVED).collect();
     }

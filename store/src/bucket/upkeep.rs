@@ -1,6 +1,7 @@
 //! An owner's periodic work: evicts segments, and cleans the bucket up. Both begin by joining short extents, from the disk.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,11 +73,12 @@ impl Upkeep {
                 false => self.choose_evictions(chain.manifest()),
             };
             if !files.is_empty() {
-                let joins = chain.manifest().joins(&files, options.extent_len);
+                let purged = if is_due { chain.objects_to_purge() } else { BTreeSet::new() };
+                let joins = chain.manifest().joins(&files, options.extent_len, &purged);
                 upload.joins.extend(joins.into_iter().map(|join| (join, None)));
                 if is_due {
                     let evicted: Vec<_> = self.tracker.lock().evicted.keys().copied().collect();
-                    self.unpin.begin(chain.manifest(), &evicted);
+                    self.unpin.begin(chain.manifest(), &evicted, &purged);
                 }
                 self.job = Some(if is_due { Job::CleanUp } else { Job::Evict(files) });
             }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use super::{Chain, Purpose, bytes, numbers, objects};
 use crate::bucket::cleanup::Garbage;
 use crate::bucket::history::Search;
-use crate::bucket::{BucketError, Manifest, Object, Reply, Request};
-use crate::types::{Instant, Timestamp};
+use crate::bucket::{BucketError, Change, Entry, Manifest, Object, Reply, Request};
+use crate::types::{Instant, LogId, Timestamp};
 
 /// The most names in one request to delete.
 const MAX_DELETED: usize = 1000;
@@ -47,6 +47,8 @@ pub(super) struct Cleaner {
     needs_successor: bool,
     /// The garbage that is being deleted, or was deleted last.
     deleting: Garbage,
+    /// Data objects before this one may have deleted records. A manifest does not say whose the unused bytes of an object were.
+    purge_before: Option<Object>,
     /// An object that the last clean-up did not find.
     pub(super) missing: Option<Object>,
 }
@@ -60,6 +62,29 @@ impl Cleaner {
 }
 
 impl Chain {
+    /// Applies the next entry to the manifest, and notes if it deletes records.
+    pub(super) fn apply_entry(&mut self, entry: Entry, hash: [u8; 32]) -> Result<(), BucketError> {
+        let object = Object::Entry(entry.number);
+        let deletes = |change: &Change| matches!(change, Change::Remove(file) if file.log != LogId::NONE);
+        let has_deleted = entry.changes.iter().any(deletes);
+        self.manifest.apply(entry, hash).map_err(|what| object.damaged(what))?;
+        if has_deleted {
+            let next = Object::Data { term: self.manifest.term(), number: self.manifest.next_data };
+            self.cleaner.purge_before = Some(next);
+        }
+        Ok(())
+    }
+
+    /// The data objects that the next clean-up is to empty, since they may have deleted records.
+    pub fn objects_to_purge(&mut self) -> BTreeSet<Object> {
+        let Some(end) = self.cleaner.purge_before else { return BTreeSet::new() };
+        let objects = self.manifest.partly_used_before(end);
+        if objects.is_empty() {
+            self.cleaner.purge_before = None;
+        }
+        objects
+    }
+
     /// True if the owner should append an entry even without changes. The next checkpoint needs one, and without that checkpoint
     /// deleted records would stay in an idle bucket for ever.
     #[must_use]

@@ -349,14 +349,15 @@ impl Chain {
     }
 
     fn apply(&mut self, entry: Entry, bytes: Bytes, now: Instant) -> Result<(), BucketError> {
-        let (reader, object) = (&mut self.reader, Object::Entry(entry.number));
+        let object = Object::Entry(entry.number);
         for change in &entry.changes {
             if let Change::Append(_, extent) = change {
-                reader.appended += u64::from(extent.len);
+                self.reader.appended += u64::from(extent.len);
             }
         }
         self.stamp = Stamp::of(&entry);
-        self.manifest.apply(entry, Sha256::digest(&bytes).into()).map_err(|what| object.damaged(what))?;
+        self.apply_entry(entry, Sha256::digest(&bytes).into())?;
+        let reader = &mut self.reader;
         if reader.kept_len + bytes.len() <= MAX_KEPT {
             reader.kept_len += bytes.len();
             // A copy, since the reply may be a part of a larger buffer.

@@ -151,6 +151,10 @@ fn an_idle_bucket_loses_deleted_records_and_survives_damage_to_either_checkpoint
     let log = store.create_or_open(&name("b"), &small(Durability::Sync)).unwrap();
     append(&log, "secret");
     log.sync().unwrap();
+    // These records get into the same object, and fill most of it.
+    let other = store.create_or_open(&name("c"), &small(Durability::Sync)).unwrap();
+    append(&other, &"stays ".repeat(100));
+    other.sync().unwrap();
     run(11);
     assert!(has_secret());
     store.delete(&name("b")).unwrap();
