@@ -150,6 +150,10 @@ impl<Rt: Runtime> PushBuilder<Rt> {
             }
             runtime.require_port(&from).await?;
             runtime.require_port(&to).await?;
+            if source.is_none() {
+                let pushing = Arc::clone(&runtime);
+                Rt::spawn_blocking(move || pushing.begin_upkeep()).await?;
+            }
             let (on_error, sent) = (Mutex::new(on_error), AtomicU64::new(0));
             let cursor = options.cursor.as_deref().map(CursorName::new).transpose()?;
             let (memory, progress) = (MemoryBudget::new(MEMORY), Mutex::default());
