@@ -32,7 +32,7 @@ impl Read {
             return Ok(self.into_chunk(&first));
         }
         let mut response = typed(StatusCode::OK, &self.reader.chunk.media_type.0, "");
-        if !self.is_complete() && !self.query.can_break_off {
+        if !self.is_complete() && !self.query.can_break_off() {
             response = response.with(CONTENT_LENGTH, self.measure(first, &found).await?);
             first = Stop::Partial;
         }

@@ -46,8 +46,8 @@ pub(super) struct Query {
     pub(super) if_none_match: String,
     /// It looks like a client of the protocol, which asks for the rest of a response that ends early.
     pub(super) asks_again: bool,
-    /// A response without a length that was broken off looks complete in HTTP/1.0, and behind proxies such as Caddy before 2.8.
-    pub(super) can_break_off: bool,
+    /// No proxy seems to stand between. HTTP/1.0 counts as a sign of one, since nginx adds no header by default.
+    is_direct: bool,
     pub(super) peer: &'static str,
     cursor: Option<u64>,
 }
@@ -100,7 +100,7 @@ impl Query {
             filter: get("filter")?.filter(|filter| !filter.is_empty()),
             if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
             asks_again: format.is_none() && get("offset")?.is_some(),
-            can_break_off: request.version >= Version::HTTP_11 && !is_proxied(&request.headers),
+            is_direct: request.version >= Version::HTTP_11 && !is_proxied(&request.headers),
             peer: if request.headers.contains_key("netchan-page") { PAGE_PEER } else { PEER },
             cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
         })
@@ -114,6 +114,18 @@ impl Query {
             (self.from_cursor.is_some(), "a cursor"),
         ];
         parts.into_iter().find_map(|(is_there, what)| is_there.then_some(what))
+    }
+
+    /// Returns true if a response without a length may be broken off. It would look complete in HTTP/1.0, and behind proxies such as
+    /// Caddy before 2.8.
+    pub(super) fn can_break_off(&self) -> bool {
+        self.is_direct
+    }
+
+    /// Returns true if a long poll may wait for a record. A cache holds further readers of its URL back until it has the answer, so a
+    /// start that moves with time would be after that record for them.
+    pub(super) fn may_wait(&self) -> bool {
+        self.is_direct || !matches!(self.start, Start::Latest | Start::Last(_) | Start::Ago(_))
     }
 
     /// The seconds for which a cache may keep the response for a public channel.

@@ -120,9 +120,7 @@ impl Reads {
                 Ok(with_expiry(Box::pin(read.into_all(found)).await?, expiry))
             }
             Live::LongPoll => {
-                // A cache holds further readers of this URL back until the first has its answer. Their start would be later than that record.
-                let counts_from_end = matches!(read.query.start, Start::Latest | Start::Last(_));
-                let waits = !(counts_from_end && read.client.is_reading_public(&read.channel.name));
+                let waits = read.query.may_wait();
                 read.begin(CHUNK, waits, self.long_poll).await.map(|stop| read.into_chunk(&stop))
             }
             Live::Events => read.into_events().await,

@@ -55,13 +55,30 @@ async fn only_long_polls_of_a_public_channel_at_an_exact_offset_are_shared() {
 
 /// NC-HTP-064
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_that_counts_from_the_end_of_a_public_channel_gets_its_offset_at_once() {
-    let (site, [_, end, _]) = site().await;
-    for start in ["offset=now", "last=0"] {
-        let began = tokio::time::Instant::now();
-        let reply = site.call(&format!("GET scores/a?live=long-poll&{start}"), &[], "").await;
-        reply.is(204).has("stream-next-offset", &end);
-        assert!(began.elapsed().as_secs() < 10, "{start}");
+async fn behind_a_proxy_a_long_poll_that_counts_from_now_gets_its_offset_at_once() {
+    let (site, _) = site().await;
+    for channel in ["scores/a", "private"] {
+        let end = site.call(&format!("HEAD {channel}"), &[MAIN], "").await.offset();
+        for start in ["offset=now", "last=0"] {
+            let began = tokio::time::Instant::now();
+            let line = format!("GET {channel}?live=long-poll&{start}");
+            site.call(&line, &[MAIN, "via: 1.1 cache"], "").await.is(204).has("stream-next-offset", &end);
+            assert!(began.elapsed().as_secs() < 10, "{line}");
+        }
+    }
+}
+
+/// NC-HTP-064
+#[tokio::test(start_paused = true)]
+async fn without_a_proxy_a_long_poll_at_now_waits_for_the_next_record() {
+    let (site, _) = site().await;
+    for channel in ["scores/a", "private"] {
+        let line = format!("GET {channel}?live=long-poll&offset=now");
+        let (reply, end) = tokio::join!(site.call(&line, &[MAIN], ""), async {
+            sleep(3 * SECOND).await;
+            site.call(&format!("POST {channel}"), &[MAIN], "2").await.offset()
+        });
+        reply.is(200).has("stream-next-offset", &end);
     }
 }
 
