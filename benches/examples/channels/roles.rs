@@ -66,6 +66,7 @@ async fn one_record(node: &Node, address: &str, count: usize) -> Outcome<Duratio
         .start()
         .await?
         .receiver_of(format!("{address}/chat/*"))
+        .from(Start::Latest)
         .cursor("first")
         .open()
         .await?;

@@ -1,4 +1,4 @@
-//! Where a run of `recv` begins: a saved position overrides the options, and without either only new records come.
+//! Where a run of `recv` begins: a saved position overrides the options, and a run that saves none gets only new records by default.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const TRIAL_TIME: Duration = Duration::from_secs(600);
 /// The facts that decide the advice about a run's start position.
 pub(crate) struct RunStart<'a> {
     args: &'a args::Recv,
-    /// No option names a start, so a first run receives only new records.
+    /// No option names a start or saves a position, so the run receives only new records.
     begins_at_end: bool,
     /// A person watches, and has named a start.
     explains_start: bool,
@@ -34,11 +34,7 @@ impl<'a> RunStart<'a> {
 
     /// Returns true if a message depends on earlier runs. Only then is the node asked for the cursor.
     pub(crate) fn depends_on_saved(&self) -> bool {
-        self.begins_at_end
-            || self.explains_start
-            || self.has_exact_start()
-            || self.searches()
-            || self.args.wanted_from.is_some()
+        self.explains_start || self.has_exact_start() || self.searches() || self.args.wanted_from.is_some()
     }
 
     pub(crate) fn set_saved(&mut self, has_positions: bool, cursor_created: Option<Timestamp>) {
@@ -105,14 +101,16 @@ impl<'a> RunStart<'a> {
         } else {
             return None;
         };
-        let text =
-            format!("{}: nothing was received, since {why}; {}", args.target, how_to_start_earlier(args));
+        let text = format!(
+            "{}: nothing was received, since {why}; choose a start, such as --from earliest",
+            args.target
+        );
         self.begins_at_end.then_some(Notice::Warn(text))
     }
 }
 
-/// Says that an option cannot bring back the records which earlier runs have passed over for the reason `why`.
-pub(crate) fn passed_over(args: &args::Recv, why: &str) -> Option<Notice> {
+/// Says that an option cannot bring back the records which earlier runs have passed over with another filter.
+pub(crate) fn other_filter(args: &args::Recv) -> Option<Notice> {
     let option = match args.start {
         args::Start { from: Some(From::Earliest), .. } => "--from earliest",
         // A time such as `10m ago` makes another filter of it in each run.
@@ -122,18 +120,18 @@ pub(crate) fn passed_over(args: &args::Recv, why: &str) -> Option<Notice> {
         _ => return None,
     };
     Some(Notice::Tell(format!(
-        "{}: {option} has no effect, since a position is saved, and {why}; to get the earlier records, {}",
+        "{}: {option} has no effect, since a position is saved, and the last run had another filter; to get the earlier records, {}",
         args.target,
         how_to_start_again(args)
     )))
 }
 
-/// Records in a pipe count as written, so the next run passes those that its reader has left there.
+/// Only the reader of a pipe knows whether it has processed the records that it has read.
 pub(crate) fn reader_gone(args: &args::Recv) -> Option<Notice> {
     args.keeps_place().then(|| {
         Notice::Warn(format!(
-            "{}: the reader of the output is gone, and the saved position may be after records that it has not read; --exec \
-             and --output lose none",
+            "{}: the reader of the output is gone, and the next run continues after the records that it has read; --exec \
+             also waits until they are processed",
             args.target
         ))
     })
@@ -158,7 +156,7 @@ pub(crate) fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Er
             "{}: the channel was created again, or is a copy. To begin with its first record, {}{} ({error})",
             args.target,
             how_to_start_again(args),
-            if args.position.is_some() { " and use --from earliest" } else { "" }
+            if args.position.is_some() && has_later_start(args) { " and use --from earliest" } else { "" }
         ),
         Some(ErrorKind::NoCursor) => anyhow!(
             "{error}; it was deleted, or the node has lost its data. To begin with the first record, run again with --from earliest"
@@ -167,13 +165,8 @@ pub(crate) fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Er
     }
 }
 
-fn how_to_start_earlier(args: &args::Recv) -> String {
-    let next = "the next run begins there. To begin with the first record,";
-    match (&args.cursor, &args.position) {
-        (Some(_), _) => format!("{next} {}", how_to_start_again(args)),
-        (None, Some(_)) => format!("{next} {} and add --from earliest", how_to_start_again(args)),
-        (None, None) => "choose a start, such as --from earliest".into(),
-    }
+fn has_later_start(args: &args::Recv) -> bool {
+    args.start.place().is_some_and(|start| start != netchan::Start::Earliest)
 }
 
 /// How to have the next run not continue at the saved position.

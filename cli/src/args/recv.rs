@@ -21,8 +21,8 @@ const SEVERAL: &str = "Patterns, partitions and nodes";
 const RECV_ABOUT: &str = "\
 Receive a channel's records
 
-Each record is printed as a line: by default only new ones. For stored ones, add --from, --since, --last or --until, or \
-continue from a saved position. recv waits for a missing channel, reconnects, and ends when the channel is sealed. \
+Each record is printed as a line: by default only new ones. For stored ones, add --from, --since, --last or --until. \
+--position and --cursor begin with the first record, and continue where the last run has ended. recv waits for a missing channel, reconnects, and ends when the channel is sealed. \
 docs/receiving.md has the details.
 
 Coming from kcat (a topic is a channel, and a node takes the broker's place):
@@ -63,10 +63,10 @@ Examples:
   netchan recv shops --from earliest --partition 0,2 --json --epoch
   netchan recv files --from earliest --null | xargs -0 echo
   netchan recv files --from earliest --delimiter '' --raw
-  netchan recv orders --from earliest --position orders.at --output orders.out
+  netchan recv orders --position orders.at --output orders.out
   netchan recv orders --from earliest --output records/ --files
   netchan recv jobs --from earliest --exec 'wc -l' --batch 1000 --on-failure retry
-  netchan recv jobs --from earliest --cursor mail --commit-every 5s
+  netchan recv jobs --cursor mail --commit-every 5s
   netchan recv 'logs/*' --last 2 --each --no-follow
   netchan recv orders --current --each-key --no-follow
   netchan recv build7:4747/app --last 5 --tls always --wait 10s --max-window 64M
@@ -173,14 +173,14 @@ pub(crate) struct Recv {
     pub(crate) on_failure: Option<OnFailure>,
     /// Save the position in this file, and continue there, whatever start is given
     ///
-    /// A crash can repeat the last records, but not with --output. Records in a pipe count as received, even
-    /// if its reader dies. See docs/receiving.md.
+    /// A new file begins at the first record by default. A crash can repeat the last records, but not with --output.
+    /// See docs/receiving.md.
     #[arg(long, help_heading = POSITION, value_name = "FILE")]
     pub(crate) position: Option<PathBuf>,
     /// Save the position on the channel's node under this name, and continue there
     ///
-    /// A crash repeats the records since the last commit. Beside --position, the cursor only shows how far that file is, as
-    /// `netchan retire` needs it. See docs/receiving.md.
+    /// A new cursor begins at the first record by default. A crash repeats the records since the last commit.
+    /// Beside --position, it only shows how far that file is. See docs/receiving.md.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor)]
     pub(crate) cursor: Option<CursorName>,
     /// `cursor` is moved here if a position file decides where to continue.
@@ -312,9 +312,10 @@ impl Ending {
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub(crate) struct Start {
-    /// Start at `earliest`, `latest` (default) or an offset, or after a record's position
+    /// Start at `earliest`, `latest` or an offset, or after a record's position
     ///
-    /// `earliest` is the oldest record that was kept, `latest` the next one that is sent.
+    /// `earliest` is the oldest record that was kept, `latest` the next one that is sent. The default is `earliest`
+    /// with --position or --cursor, and otherwise `latest`.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago), yesterday or 2026-11-21T08:15

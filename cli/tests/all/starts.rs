@@ -1,6 +1,8 @@
 //! Where `recv` starts: `--last` together with another start, and what it does without any.
 
 use std::fs;
+use std::io::Read;
+use std::process::Stdio;
 
 use crate::program::TestDir;
 
@@ -62,13 +64,74 @@ fn no_follow_without_a_start_says_why_it_receives_nothing() {
         let done = dir.run(&format!("recv {target} --no-follow")).success();
         assert!(done.stdout.is_empty() && done.stderr.contains("--from earliest"), "{}", done.stderr);
     }
-    // A job that keeps its place gets what is sent from now on.
-    let job = || dir.run("recv x --no-follow --position at").success();
-    assert!(job().stderr.contains("the next run begins there"));
-    assert_eq!(job().stderr, "");
-    dir.run_with_stdin("send x --listen none", b"f\n").success();
-    assert_eq!(job().stdout, b"f\n");
-    assert!(fs::exists(dir.path("at")).unwrap());
+}
+
+#[test]
+fn a_new_position_file_or_cursor_begins_at_the_first_record_unless_told_otherwise() {
+    for target in ["x", "x*"] {
+        for place in ["--position at", "--cursor c", "--position at --cursor c"] {
+            for (start, expected) in [("", "a\nb\nc\nd\ne\n"), ("--from latest", "")] {
+                let dir = letters();
+                let words = format!("recv {target} --no-follow {place} {start}");
+                let first = dir.run(&words).success();
+                assert_eq!((first.text().as_str(), first.stderr.as_str()), (expected, ""), "{words}");
+                dir.run_with_stdin("send x --listen none", b"f\n").success();
+                assert_eq!(dir.run(&words).success().stdout, b"f\n", "{words}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_job_whose_first_run_finds_no_node_gets_all_records_in_the_next() {
+    let (dir, far) = (letters(), TestDir::new());
+    let address = netchan_suite::free_address();
+    let jobs = ["x --cursor one", "* --cursor many", "x --position one", "* --position many"]
+        .map(|words| format!("recv {address}/{words} --no-follow"));
+    for job in &jobs {
+        far.run(job).code(1);
+    }
+    let _node = dir.serve(&format!("--listen {address}"));
+    for job in &jobs {
+        assert_eq!(far.run(job).success().text(), "a\nb\nc\nd\ne\n", "{job}");
+    }
+}
+
+#[test]
+fn records_that_the_reader_of_a_pipe_has_not_read_come_again() {
+    for place in ["--position at", "--cursor c", "--position at --output /dev/stdout"] {
+        let dir = letters();
+        let run = |count: usize| {
+            let mut command = dir.netchan(&format!("recv x --no-follow {place}"));
+            let mut receiver = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+            let mut read = vec![0; count];
+            receiver.stdout.take().unwrap().read_exact(&mut read).unwrap();
+            assert!(receiver.wait().unwrap().success(), "{place}");
+            read
+        };
+        assert_eq!(run(1), b"a", "{place}");
+        assert_eq!(run(10), b"a\nb\nc\nd\ne\n", "{place}");
+        dir.run_with_stdin("send x --listen none", b"f\n").success();
+        assert_eq!(run(2), b"f\n", "{place}");
+    }
+}
+
+#[test]
+fn a_position_that_cannot_be_saved_is_refused_before_any_record() {
+    for output in ["", "--exec cat", "--output files/ --files"] {
+        let dir = letters();
+        let words = format!("recv x --no-follow --position at {output}");
+        dir.run(&format!("{words} --from latest")).success();
+        dir.run_with_stdin("send x --listen none", b"f\n").success();
+        fs::create_dir(dir.path("at.next")).unwrap();
+        let done = dir.run(&words).code(1);
+        assert!(
+            done.stdout.is_empty() && done.stderr.contains("cannot be saved"),
+            "{words}: {}",
+            done.stderr
+        );
+        assert_eq!(fs::read_dir(dir.path("files")).map_or(0, Iterator::count), 0);
+    }
 }
 
 #[test]

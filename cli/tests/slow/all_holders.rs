@@ -111,7 +111,7 @@ fn each_record_says_its_node_and_all_starts_count_over_the_cluster() {
 fn a_position_or_cursor_outlasts_a_node_that_is_down_and_reads_a_new_one_whole() {
     for saved in ["--position at", "--cursor k"] {
         let mut fleet = Fleet::new();
-        assert!(fleet.recv(saved).is_empty());
+        assert_eq!(fleet.recv(saved), ["a1", "b1", "b2", "a2"]);
         for node in ["a", "b", "c"] {
             fleet.send(node, "app", &format!("{node}3"));
         }

@@ -33,7 +33,9 @@ fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
 
 #[test]
 fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
-    for words in ["x --position at", "* --position at", "x --position at --since 1ms"] {
+    for words in
+        ["x --position at --from latest", "* --position at --from latest", "x --position at --since 1ms"]
+    {
         let (dir, far) = (TestDir::new(), TestDir::new());
         let address = netchan_suite::free_address().to_string();
         dir.run_with_stdin("send x --listen none", b"before\n").success();
@@ -46,27 +48,6 @@ fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
         let next = far.run(&format!("recv {address}/{words} --count 1"));
         assert_eq!(next.success().lines(), ["meanwhile"], "{words}");
     }
-}
-
-#[test]
-fn a_run_that_forgot_the_address_does_not_make_the_next_one_begin_with_the_first_record() {
-    let (dir, far) = (TestDir::new(), TestDir::new());
-    dir.run_with_stdin("send a/x --listen none", b"old\n").success();
-    let (_node, address) = dir.serve("");
-    for (what, position) in [("a/x", "one"), ("a/*", "all")] {
-        far.run(&format!("recv {what} --position {position} --no-follow")).code(1);
-    }
-    dir.run_with_stdin("send a/x", b"new\n").success();
-    for (what, position) in [("a/x", "one"), ("a/*", "all")] {
-        let line = format!("recv {address}/{what} --position {position} --no-follow --format %s");
-        assert_eq!(far.run(&line).success().lines(), ["new"], "{what}");
-        assert!(far.run(&line).success().stdout.is_empty(), "{what}");
-    }
-    far.run("recv a/x --position first --no-follow --from earliest").code(1);
-    assert_eq!(
-        far.run(&format!("recv {address}/a/x --position first --no-follow")).success().lines(),
-        ["old", "new"]
-    );
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn a_job_that_asks_again_gets_what_was_sent_since_though_there_was_nothing_at_fi
             dir.send(before, "");
             dir.send(before, "old\n");
         }
-        let job = format!("recv {target} {place} --no-follow");
+        let job = format!("recv {target} {place} --from latest --no-follow");
         let first = dir.run(&job);
         assert_eq!(first.status.code(), Some(i32::from(before.is_none())), "{case}: {}", first.stderr);
         assert!(first.stdout.is_empty(), "{case}");
@@ -48,7 +48,7 @@ fn a_job_that_asks_again_gets_what_was_sent_since_though_there_was_nothing_at_fi
 #[test]
 fn a_receiver_stopped_while_it_waited_for_a_channel_gets_all_of_it_later() {
     let dir = TestDir::new();
-    let mut waiting = dir.spawn("recv x --position at -v");
+    let mut waiting = dir.spawn("recv x --from latest --position at -v");
     waiting.wait_for_line("does not exist yet");
     wait_until("the place to be saved", || dir.path("at").exists().then_some(()));
     waiting.kill();

@@ -25,11 +25,12 @@ fn a_cursor_keeps_its_start_while_no_channel_matches() {
     for (target, channel) in [("y/*", "y/a"), ("**", "y/a"), ("y --partition 0", "y --partitions 1")] {
         let dir = TestDir::new();
         let _node = dir.serve("");
-        let first = dir.spawn(&format!("recv {target} --cursor c"));
+        let first = dir.spawn(&format!("recv {target} --cursor c --from latest"));
         wait_until("the cursor", || dir.run("cursor ls --json").lines().pop());
         first.kill();
         dir.send(channel, "alarm\n");
-        let recv = || dir.run(&format!("recv {target} --cursor c --no-follow")).success().lines();
+        let recv =
+            || dir.run(&format!("recv {target} --cursor c --from latest --no-follow")).success().lines();
         assert_eq!(recv(), ["alarm"], "{target}");
         dir.run("cursor reset ** c --from earliest").success();
         assert_eq!(recv(), ["alarm"], "{target}");
@@ -97,11 +98,12 @@ fn a_first_run_that_finds_no_channel_keeps_the_start_of_its_cursor() {
         ("y", "y --partitions 1"),
         ("y --partition 0", "y --partitions 1"),
     ] {
+        let start = if target.contains("--last") { "" } else { "--from latest" };
         for is_remote in [false, true] {
             let dir = TestDir::new();
             let node = is_remote.then(|| dir.serve(""));
             let place = node.as_ref().map(|(_, address)| format!("{address}/")).unwrap_or_default();
-            let recv = format!("recv {place}{target} --cursor c --no-follow");
+            let recv = format!("recv {place}{target} --cursor c --no-follow {start}");
             let said = dir.run(&recv).code(1).stderr;
             assert!(said.contains("no channel") && !said.contains("cursor"), "{recv}: {said}");
             let listed = || dir.run("cursor ls").success().lines().pop().expect(&recv);
@@ -117,7 +119,8 @@ fn a_first_run_that_finds_no_channel_keeps_the_start_of_its_cursor() {
 fn a_position_is_saved_when_the_wait_for_a_match_times_out() {
     for output in ["", "--output out"] {
         let dir = TestDir::new();
-        let recv = || dir.run(&format!("recv y/* --position at --no-follow --wait 1s {output}"));
+        let recv =
+            || dir.run(&format!("recv y/* --position at --from latest --no-follow --wait 1s {output}"));
         recv().code(1);
         dir.send("y/a", "open\n");
         let printed = recv().success().stdout;

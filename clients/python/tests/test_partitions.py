@@ -57,7 +57,7 @@ def test_each_key_stays_in_order_through_kills_of_the_node(api, node, target):
 
 
 def test_a_cursor_from_before_the_channel_covers_its_partitions(api, target):
-    api.Receiver(target, cursor="c").close()
+    api.Receiver(target, start="latest", cursor="c").close()
     fill(target, numbers(20), settings=FOUR, seal=True)
     for expected in numbers(20), []:
         with api.Receiver(target, cursor="c") as receiver:

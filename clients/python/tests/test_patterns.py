@@ -69,7 +69,7 @@ def test_the_next_run_continues_in_old_new_and_replaced_channels(api, node, targ
 
 
 def test_a_cursor_begins_before_any_channel_and_can_be_taken(api, target):
-    api.Receiver(f"{target}/**", cursor="c").close()
+    api.Receiver(f"{target}/**", start="latest", cursor="c").close()
     for name in "ab":
         fill(f"{target}/{name}", numbers(2))
     with api.Receiver(f"{target}/**", cursor="c") as first, api.Receiver(f"{target}/**", cursor="c"):

@@ -103,6 +103,18 @@ def test_a_deleted_channel_is_not_taken_for_a_sealed_one(api, node, target):
             receiver.recv()
 
 
+def test_a_new_cursor_begins_at_the_first_record(api, target):
+    fill(f"{target}/a", numbers(2))
+    for number, name in enumerate("a*"):
+        for options, expected in [
+            ({"cursor": f"new{number}"}, numbers(2)),
+            ({"cursor": f"late{number}", "start": "latest"}, []),
+            ({}, []),
+        ]:
+            with api.Receiver(f"{target}/{name}", follow=False, **options) as receiver:
+                assert payloads(receiver) == expected
+
+
 def test_a_cursor_continues_after_its_last_commit(api, node, target):
     with api.Receiver(target, cursor="c") as receiver:
         fill(target, numbers(5), seal=True)

@@ -197,7 +197,7 @@ def test_a_message_has_its_fields_or_is_refused(vector):
         ("OPEN", ReceiverSession("demo", "earliest")),
         ("OPEN with a filter", ReceiverSession("demo", "earliest", filter="key ^= 'user.'", follow=False)),
         ("OPEN that resumes", ReceiverSession("demo", Position(LOG, 3, 400), follow=False)),
-        ("CURSOR_TAKE", ReceiverSession("demo", cursor="worker", follow=False)),
+        ("CURSOR_TAKE", ReceiverSession("demo", "latest", cursor="worker", follow=False)),
         ("PUBLISH_OPEN", SenderSession("demo", PRODUCER, durability="os")),
         ("CALL", CallerSession("sums", 1)),
     ],
@@ -239,7 +239,7 @@ def test_starts_are_encoded_as_in_seek():
 
 
 def test_commit_close_seal_and_pong_are_their_examples():
-    node = Scripted(receiver := ReceiverSession("demo", cursor="worker", follow=False))
+    node = Scripted(receiver := ReceiverSession("demo", "latest", cursor="worker", follow=False))
     receiver.receive(raw(next(vector for vector in FRAMES if vector.get("frame") == "CURSOR_REPLY")), 0)
     node.frames()
     node.send(Type.OPENED, "<16sI12xQQ8x", LOG, 3, 450, 400, stream=3)

@@ -21,7 +21,8 @@ pub struct Selection {
     pub is_of_all: bool,
     /// With all nodes: how long one may be unreachable until that is an error. By default, for ever if it `follows`, and else hardly at all.
     pub patience: Option<Duration>,
-    /// Where to begin unless positions are saved. By default, a source begins with new records, and a query looks at all.
+    /// Where to begin unless positions are saved. By default that is the first record, except for a source or an export without a
+    /// cursor or a position file, which begins with new records.
     pub start: Option<Start>,
     /// Ends before the first record that was sent after this time.
     pub until: Option<Timestamp>,
@@ -94,12 +95,11 @@ impl Selection {
     }
 
     pub(crate) async fn open_channel(&self, node: &Node, saved: Option<Start>) -> Result<Receiver, Error> {
-        let start = saved.or(self.start).unwrap_or(Start::Latest);
-        let mut builder = node
-            .receiver(&self.target)
-            .from(start)
-            .follow(self.follows)
-            .wait(self.waits.unwrap_or(self.follows));
+        let mut builder =
+            node.receiver(&self.target).follow(self.follows).wait(self.waits.unwrap_or(self.follows));
+        if let Some(start) = saved.or(self.start) {
+            builder = builder.from(start);
+        }
         if let Some(until) = self.until {
             builder = builder.until(until);
         }
@@ -135,8 +135,10 @@ impl Selection {
         node: &Node,
         saved: Option<ChannelPositions>,
     ) -> Result<PatternReceiver<Tokio>, Error> {
-        let mut builder =
-            node.receiver_of(&self.target).from(self.start.unwrap_or(Start::Latest)).follow(self.follows);
+        let mut builder = node.receiver_of(&self.target).follow(self.follows);
+        if let Some(start) = self.start {
+            builder = builder.from(start);
+        }
         if self.is_of_all {
             builder = self.patience.into_iter().fold(builder.all(), PatternBuilder::give_up_after);
         }

@@ -81,9 +81,11 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
         PatternBuilder { is_of_all: true, ..self }
     }
 
-    /// Where to start in each existing channel. Default: [`Start::Latest`], the next record that is sent.
+    /// Where to start in each existing channel. Default: [`Start::Earliest`] with a [cursor](Self::cursor), and otherwise
+    /// [`Start::Latest`], the next record that is sent.
     /// Channels that are created later are read from their first record, unless this is a time or an offset.
-    pub fn from(self, start: Start) -> PatternBuilder<Rt> {
+    pub fn from(mut self, start: Start) -> PatternBuilder<Rt> {
+        self.source.has_start = true;
         self.set(|options| options.start = start)
     }
 
@@ -142,7 +144,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// [`ReceiverBuilder::cursor`](crate::ReceiverBuilder::cursor) does for one channel. The cursors move when
     /// positions are [committed](PatternReceiver::commit_received).
     ///
-    /// If no matching channel has such a cursor, they are created at [`from`](Self::from). Otherwise a channel
+    /// If no matching channel has such a cursor, they are created at the first record, or at [`from`](Self::from). Otherwise a channel
     /// without one was created since the cursors were first used, and is read from its first record, as one
     /// that is created later is.
     ///
@@ -263,8 +265,11 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
-        let trails = self.source.trails;
+        let Source { trails, has_start, .. } = self.source;
         let (mut options, destination) = self.source.resolve()?;
+        if options.cursor.is_some() && !has_start {
+            options.start = Start::Earliest;
+        }
         let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let driver = if self.is_of_all {

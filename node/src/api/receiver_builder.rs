@@ -46,8 +46,10 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         ReceiverBuilder(Source::new(runtime, target, what))
     }
 
-    /// Where to start reading. Default: [`Start::Latest`], the next record that is sent.
-    pub fn from(self, start: Start) -> ReceiverBuilder<Rt> {
+    /// Where to start reading. Default: [`Start::Earliest`] with a [cursor](Self::cursor), and otherwise [`Start::Latest`], the next
+    /// record that is sent.
+    pub fn from(mut self, start: Start) -> ReceiverBuilder<Rt> {
+        self.0.has_start = true;
         self.set(|options| options.start = start)
     }
 
@@ -99,7 +101,7 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     }
 
     /// Reads from a cursor: a named position that the channel's node stores. If it does not exist, it is
-    /// created at [`from`](Self::from). Only a [commit](crate::api::Receiver::commit) moves it, so records
+    /// created at the first record, or at [`from`](Self::from). Only a [commit](crate::api::Receiver::commit) moves it, so records
     /// that were received but not committed are received again by the next receiver that uses the cursor, on
     /// any machine.
     ///
@@ -123,7 +125,7 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     /// Has [commits](Receiver::commit) set the cursor of this name, for a program that stores its own position. The channel's node then
     /// knows how far the program is, for metrics, retention and [`Node::retire`](crate::Node::retire).
     ///
-    /// This replaces [`cursor`](Self::cursor). Reading begins at [`from`](Self::from), wherever the cursor is, and a commit may move it
+    /// This replaces [`cursor`](Self::cursor). Reading begins at the first record or at [`from`](Self::from), wherever the cursor is, and a commit may move it
     /// back. Other receivers are not kept from it, so give each program a name of its own.
     pub fn trailing_cursor(self, name: impl AsRef<str>) -> ReceiverBuilder<Rt> {
         let mut builder = self.cursor(name);
@@ -199,8 +201,11 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
-        let trails = self.0.trails;
+        let Source { trails, has_start, .. } = self.0;
         let (mut options, destination) = self.0.resolve()?;
+        if options.cursor.is_some() && !has_start {
+            options.start = Start::Earliest;
+        }
         let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let events = Events::new(&options.name, event::Source::Receiver);

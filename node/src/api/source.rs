@@ -21,6 +21,8 @@ pub(crate) struct Source<Rt: Runtime, O> {
     streams: Option<SharedConnector<Rt>>,
     /// The cursor in the options only trails.
     pub(crate) trails: bool,
+    /// The program has chosen the start in the options. Otherwise that depends on the cursor.
+    pub(crate) has_start: bool,
 }
 
 impl<Rt: Runtime, O> Source<Rt, O> {
@@ -30,7 +32,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
         text: &str,
         what: Result<(Option<Remote>, O), Error>,
     ) -> Source<Rt, O> {
-        Source { runtime, text: text.into(), what, streams: None, trails: false }
+        Source { runtime, text: text.into(), what, streams: None, trails: false, has_start: false }
     }
 
     pub(crate) fn set(self, set: impl FnOnce(&mut O)) -> Source<Rt, O> {

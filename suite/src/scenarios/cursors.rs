@@ -23,7 +23,7 @@ pub fn a_cursor_resumes_at_its_commit_from_any_node<S: TestRuntime, R: TestRunti
     (0..30).for_each(|number| drop(send::<S>(&log, payload(number))));
     S::flush(&log).unwrap();
     let target = format!("{address}/jobs");
-    let mut remote = open(client.receiver(&target).from(Start::Earliest).cursor("worker"));
+    let mut remote = open(client.receiver(&target).cursor("worker"));
     receives::<R>(&mut remote, 0, (0..10).map(payload));
     let tenth = R::position(&remote).unwrap();
     receives::<R>(&mut remote, 10, (10..15).map(payload));
@@ -135,8 +135,7 @@ pub fn a_pattern_receiver_continues_at_the_cursor_of_each_channel<S: TestRuntime
     for (name, count) in [("logs/a", 5), ("logs/b", 4), ("logs/parts@0", 3), ("logs/parts@1", 2)] {
         fill(&server, name, count);
     }
-    let mut first =
-        open_all(client.receiver_of(format!("{address}/logs/*")).from(Start::Earliest).cursor("worker"));
+    let mut first = open_all(client.receiver_of(format!("{address}/logs/*")).cursor("worker"));
     gather::<R>(&mut first, 14, &[]);
     let position = first.position(&"logs/b".parse().unwrap()).unwrap();
     R::commit_of(&mut first, position).unwrap();

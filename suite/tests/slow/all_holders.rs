@@ -54,7 +54,7 @@ fn holders_come_go_and_return<Rt: TestRuntime>() {
     let root = dir.path();
     let a = member::<Rt>(root, "a", None);
     send(&a, "old");
-    let mut receiver = open(a.receiver_of("app").cursor("k"));
+    let mut receiver = open(a.receiver_of("app").from(Start::Latest).cursor("k"));
     send(&a, "1");
     assert_eq!(next(&mut receiver), "a:1");
     let b = member(root, "b", Some(&a));

@@ -68,7 +68,9 @@ impl<'a> Adviser<'a> {
             start.set_saved(exporter.saved_positions().is_some(), cursor_created(node, args).await);
         }
         status.show(start.overridden());
-        status.show(exporter.passed_over().and_then(|why| advice::start::passed_over(args, why)));
+        if exporter.has_passed_with_other_filter() {
+            status.show(advice::start::other_filter(args));
+        }
         let mut adviser = Adviser {
             node,
             args,

@@ -53,8 +53,8 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     }
     args.start.last = args.start.last.or(args.current.then_some(1));
     args.trailing_cursor = args.cursor.take_if(|_| args.position.is_some());
-    let is_here = args.is_named_alone().unwrap_or(false);
-    let args = args::Recv { wanted_from: wanted_from(&args), is_here, ..args };
+    args.is_here = args.is_named_alone().unwrap_or(false);
+    args.wanted_from = wanted_from(&args);
     let filtered = args::filter::all_of(&args.filters).map(|filter| args::Recv { filter, ..args });
     let mut args = match filtered.and_then(|args| event_time::resolve(args, status)) {
         Ok(args) => args,
@@ -63,8 +63,9 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
-    args.began = args.position.as_deref().and_then(|path| export::first_run_began(path, is_here));
+    args.began = args.position.as_deref().and_then(export::first_run_began);
     if let Some((start, began)) = moving_start(&args).zip(args.began) {
+        args.start.from = None;
         args.start.since = Some(time::When::At(began.min(start)));
     }
     adviser::check_arguments(&args, status);
@@ -320,16 +321,17 @@ async fn open(
     }
 }
 
-/// Returns whether a first run receives only new records, because no option names a start.
+/// Returns whether it receives only new records, because no option names a start.
 fn begins_at_end(args: &args::Recv) -> bool {
     args.start.place().is_none() && default_start(args) == Start::Latest
 }
 
 /// The time at which a first run begins, if a later one would begin later.
 fn moving_start(args: &args::Recv) -> Option<Timestamp> {
-    match args.start.place() {
-        Some(Start::Ago(ago)) if args.start.last.is_none() => Some(time::When::Ago(ago).at(time::now())),
-        _ => begins_at_end(args).then(time::now),
+    match (args.start.place()?, args.start.last) {
+        (Start::Ago(ago), None) => Some(time::When::Ago(ago).at(time::now())),
+        (Start::Latest, None) => Some(time::now()),
+        _ => None,
     }
 }
 
@@ -349,10 +351,12 @@ fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
     args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start)).or(last)
 }
 
-/// Where to start without an option for it: with new records, unless `--until` excludes them all.
+/// Where to start without an option for it: with new records, unless `--until` excludes them all, or a saved place would pass
+/// the earlier ones for good.
 fn default_start(args: &args::Recv) -> Start {
     let now = time::now();
-    if args.until.is_some_and(|until| until.at(now) <= now) { Start::Earliest } else { Start::Latest }
+    let is_over = args.until.is_some_and(|until| until.at(now) <= now);
+    if is_over || args.keeps_place() { Start::Earliest } else { Start::Latest }
 }
 
 async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {

@@ -56,7 +56,6 @@ pub(super) fn exporter(args: &args::Recv, stdout: &OwnedFd, status: Status) -> R
     options.encoder = encoder(args, escape, status).ending_all(selects || is_stdout && args.cursor.is_some());
     options.position = args.position.clone();
     options.takes_over = !args.current && args.exec.is_none() && args.filter.is_none();
-    options.may_lack_address = args.is_here;
     let has_start = args.start.place().is_some();
     let opened = Exporter::open(&selection(args), options, move |event| print(event, has_start, status));
     opened.map_err(|error| match error {

@@ -138,7 +138,7 @@ pub(super) async fn keep_start(node: &Node, args: &args::Recv, status: Status) {
     };
     if unless_silent(None, stored).await.flatten().is_none() {
         status.warn(format_args!(
-            "{}: the cursor {cursor} could not be stored; add --from earliest to the next run",
+            "{}: the cursor {cursor} could not be stored, so the next run counts as the first",
             args.target
         ));
     }

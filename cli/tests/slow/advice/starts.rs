@@ -1,28 +1,7 @@
 //! `recv`: where it starts and ends.
 
-use std::fs;
-
 use super::assert_says;
 use crate::program::TestDir;
-
-#[test]
-fn a_first_run_without_a_start_says_where_the_next_one_begins() {
-    let dir = TestDir::new();
-    dir.run_with_stdin("send x", b"a\nb\n").success();
-    for (words, advice) in [
-        ("--cursor f1", "netchan cursor reset x f1 --from earliest"),
-        ("--position at", "delete at and add --from earliest"),
-    ] {
-        let recv = format!("recv x --no-follow {words}");
-        let first = dir.run(&recv).success().stderr;
-        assert_says(&first, &["nothing was received", "the next run begins there", advice]);
-        assert_eq!(dir.run(&recv).success().stderr, "", "{words}: the second run");
-    }
-    dir.run("cursor reset x f1 --from earliest").success();
-    assert_eq!(dir.run("recv x --no-follow --cursor f1").success().stdout, b"a\nb\n");
-    fs::remove_file(dir.path("at")).unwrap();
-    assert_eq!(dir.run("recv x --no-follow --position at --from earliest").success().stdout, b"a\nb\n");
-}
 
 #[test]
 fn a_sealed_channel_without_a_start_says_how_to_receive_its_records() {
@@ -31,7 +10,7 @@ fn a_sealed_channel_without_a_start_says_how_to_receive_its_records() {
     dir.run_with_stdin("send parts --partitions 2 --seal --listen none", b"a\n").success();
     dir.run("send empty --seal --listen none").success();
     let said = |words: &str| dir.run(&format!("recv {words}")).success().stderr;
-    for words in ["x", "parts", "x --position at", "x --cursor c"] {
+    for words in ["x", "parts"] {
         assert_says(&said(words), &["the channel is sealed", "--from earliest"]);
     }
     for words in ["empty", "x --from latest", "x --position at", "x --cursor c"] {
@@ -96,15 +75,6 @@ fn a_start_that_has_no_effect_is_explained() {
 fn one_date_as_both_ends_of_a_range_is_an_error() {
     let said = TestDir::new().run("recv x --since 2026-03-04 --until 2026-03-04").code(1).stderr;
     assert_says(&said, &["the start of that day"]);
-}
-
-#[test]
-fn from_earliest_says_that_a_position_began_at_the_end() {
-    let dir = TestDir::new();
-    dir.run_with_stdin("send x", b"a\n").success();
-    dir.run("recv x --no-follow --position at").success();
-    let said = dir.run("recv x --no-follow --position at --from earliest").success().stderr;
-    assert_says(&said, &["--from earliest has no effect", "delete at"]);
 }
 
 #[test]

@@ -101,7 +101,7 @@ class ReceiverBase(Handle[SubscriberSession]):
         self,
         target: str,
         *,
-        start: Start | Mapping[str, Position] = "latest",
+        start: Start | Mapping[str, Position] | None = None,
         filter: str | None = None,
         cursor: str | None = None,
         follow: bool = True,
@@ -110,9 +110,9 @@ class ReceiverBase(Handle[SubscriberSession]):
         """Receive from `HOST:PORT/NAME`, with all its partitions. NAME may be a pattern, such as `logs/*`.
 
         `start` is "earliest", "latest", an offset, -N for the last N records, a datetime, a timedelta before
-        now, or a saved `position` or `positions`. The node evaluates `filter`. An existing `cursor` overrides
-        `start`. Without `follow`, receiving ends after the records that exist now, and a missing channel is
-        an error.
+        now, or a saved `position` or `positions`. Its default is "earliest" with a `cursor`, and otherwise
+        "latest". An existing cursor overrides it. The node evaluates `filter`. Without `follow`, receiving
+        ends after the records that exist now, and a missing channel is an error.
         """
         endpoint = Endpoint(target, options)
         session = SubscriberSession(endpoint.channel, start, filter=filter, cursor=cursor, follow=follow)

@@ -7,9 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use netchan::{
-    BorrowedRecord, ChannelName, ChannelPositions, Filter, Offset, Position, Record, Start, Timestamp,
+    BorrowedRecord, ChannelName, ChannelPositions, Filter, Node, Offset, Position, Record, Start, Timestamp,
 };
-use netchan_formats::time;
 use tokio::time::Instant;
 
 use super::event::{Event, Events};
@@ -25,7 +24,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An output, and the position file that goes with it.
 ///
-/// [`run`](Self::run) does a whole export. A loop of your own [pushes](Self::push) records while there is room and more are available, then
+/// [`run`](Self::run) does a whole export. A loop of your own [opens the source](Self::open_source), [pushes](Self::push) records while there is room and more are available, then
 /// [writes](Self::write) and [saves](Self::save), and [closes](Self::close) at the end.
 #[derive(Debug)]
 pub struct Exporter {
@@ -44,7 +43,7 @@ pub struct Exporter {
     /// Records were written whose positions are not even in `unsaved`.
     is_ahead: bool,
     scope: Scope,
-    passed_over: Option<&'static str>,
+    has_other_filter: bool,
 }
 
 impl Exporter {
@@ -57,7 +56,7 @@ impl Exporter {
         options: Options,
         on_event: impl Fn(Event) + Send + Sync + 'static,
     ) -> Result<Exporter> {
-        let Options { output, encoder, position, takes_over, may_lack_address } = options;
+        let Options { output, encoder, position, takes_over } = options;
         let (scope, events) = (Scope::of(selection)?, Events::new(on_event));
         let (position, has_files) = (position.as_deref(), output.path().is_some());
         let absolute = |path: Option<&Path>| std::path::absolute(path?).ok();
@@ -65,8 +64,7 @@ impl Exporter {
             let text = "the position and the output name the same file, and the position would replace the records: use two files";
             return Err(Error::Unusable(text.into()));
         }
-        let mut file = position
-            .map(|path| PositionFile::new(path, scope.clone()).here(may_lack_address.then(time::now)));
+        let mut file = position.map(|path| PositionFile::new(path, scope.clone()));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         if let (Some(path), false, Some(saved)) = (position, has_files, &saved)
@@ -77,14 +75,13 @@ impl Exporter {
             }
             events.report(Event::TakenOver(path.to_owned()));
         }
-        let begins_at_end = selection.start.is_none() && selection.until.is_none();
-        let passed_over = file
-            .as_mut()
-            .and_then(|file| file.begin(begins_at_end, selection.filter.as_ref().map(Filter::text)));
+        let filter = selection.filter.as_ref().map(Filter::text);
+        let has_other_filter = file.as_mut().is_some_and(|file| file.begin(filter));
         let saves = file.is_some();
-        let may_repeat =
-            saves && saved.is_none() && selection.start.is_some_and(|start| start != Start::Latest);
-        let opening = Opening { scope: &scope, saves, saved: saved.as_mut(), may_repeat, events: &events };
+        let may_repeat = saves && saved.is_none() && selection.start != Some(Start::Latest);
+        let keeps_place = saves || selection.cursor.is_some() || selection.trailing_cursor.is_some();
+        let opening =
+            Opening { scope: &scope, saves, keeps_place, saved: saved.as_mut(), may_repeat, events: &events };
         let mut exporter = Exporter {
             output: opening.open(output, encoder)?,
             events,
@@ -96,10 +93,37 @@ impl Exporter {
             save_due: Instant::now(),
             is_ahead: false,
             scope,
-            passed_over,
+            has_other_filter,
         };
         exporter.save_lengths(true)?;
         Ok(exporter)
+    }
+
+    /// Opens the source at the saved positions. With a new position file, it begins at the first record unless the selection has a start.
+    ///
+    /// # Errors
+    /// As for [`Source::open`].
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn open_source(&self, node: &Node, selection: &Selection) -> Result<Source, netchan::Error> {
+        let mut selection = selection.clone();
+        if self.has_position_file() {
+            selection.start.get_or_insert(Start::Earliest);
+        }
+        Source::open(node, &selection, self.saved_positions()).await
+    }
+
+    /// Writes the saved positions again before the first record. If that cannot be done, each run would repeat its first records.
+    pub(super) fn check_saving(&mut self) -> Result<()> {
+        // These are cut back to the saved position.
+        if self.has_files && !matches!(self.output, Sink::RecordFiles(_)) {
+            return Ok(());
+        }
+        if let (Some(file), Some(saved)) = (&mut self.file, &self.saved) {
+            file.save(saved, self.has_files)?;
+        }
+        Ok(())
     }
 
     pub(super) fn has_position_file(&self) -> bool {
@@ -133,11 +157,11 @@ impl Exporter {
         self.saved.as_ref().is_none_or(|saved| saved.is_closed)
     }
 
-    /// Why earlier runs may have left out records before the saved position, which this one would select.
+    /// Returns true if the last run had another filter, and so may have left out records that this one would select.
     #[doc(hidden)]
-    pub fn passed_over(&self) -> Option<&'static str> {
+    pub fn has_passed_with_other_filter(&self) -> bool {
         let has_position = |saved: &Saved| saved.positions.iter().any(|(_, position)| position.offset.0 > 0);
-        self.passed_over.filter(|_| self.saved.as_ref().is_some_and(has_position))
+        self.has_other_filter && self.saved.as_ref().is_some_and(has_position)
     }
 
     /// Where to continue, if an earlier run saved it.

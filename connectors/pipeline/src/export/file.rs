@@ -6,13 +6,14 @@
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr, write};
 
 use super::length::{Length, length_of, saved_length, truncate_to};
+use super::pipe;
 use crate::error::{Context, Error, Result};
 use crate::export::event::{Event, Events};
 
@@ -149,6 +150,14 @@ impl OutputFile {
         append(&self.file, bytes)?;
         self.length = self.file.metadata()?.len();
         Ok(())
+    }
+
+    /// Blocks until the reader has read all that was written, if this is a pipe.
+    ///
+    /// # Errors
+    /// As [`pipe::wait_until_empty`].
+    pub(crate) fn wait_until_read(&self) -> io::Result<()> {
+        if self.file.metadata()?.file_type().is_fifo() { pipe::wait_until_empty(&self.file) } else { Ok(()) }
     }
 
     /// Makes what was written survive a power failure, if it went to a regular file.

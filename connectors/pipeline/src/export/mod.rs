@@ -1,12 +1,12 @@
 //! Writes records to files or a pipe, and saves where the next run continues.
 //!
 //! With a position file, output files have each record once, after a kill or a power failure too. A pipe may get its last 64 KiB again.
+//! With a position file or a cursor, each write to a pipe lasts until the reader has read it.
 //! [`run`](run()) does a whole export, and an [`Exporter`] has its parts. Writes and syncs block the calling thread.
 //!
 //! ```
 //! use std::future::pending;
 //!
-//! use netchan::Start;
 //! use netchan_pipeline::export::{self, Options, Output};
 //! use netchan_pipeline::Selection;
 //!
@@ -15,7 +15,7 @@
 //! # let dir = tempfile::tempdir()?;
 //! # let node = netchan::Node::builder().data_dir(dir.path().join("data")).start().await?;
 //! let (orders, file) = (node.sender("orders").open().await?, dir.path().join("orders.log"));
-//! let selection = Selection::new("orders").from(Start::Earliest);
+//! let selection = Selection::new("orders");
 //! for order in ["tea", "milk"] {
 //!     orders.send(order).await?.durable().await?;
 //!
@@ -36,6 +36,7 @@ mod exporter;
 mod file;
 mod length;
 mod options;
+mod pipe;
 mod position;
 mod record_files;
 mod run;

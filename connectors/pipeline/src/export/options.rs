@@ -38,19 +38,17 @@ pub struct Options {
     pub output: Output,
     /// How they are written. By default each payload is a line.
     pub encoder: Encoder,
-    /// The file in which positions are saved. Without one, each run begins anew.
+    /// The file in which positions are saved. A new one begins at the first record, unless the selection has a start. Without a
+    /// file, each run begins anew.
     pub position: Option<PathBuf>,
     /// Accepts a position file that belongs to output files, though this export has none. These cannot be continued then.
     pub takes_over: bool,
-    /// If no channel is found, its address may have been forgotten: a later run with one begins at this time.
-    #[doc(hidden)]
-    pub may_lack_address: bool,
 }
 
 impl Options {
     /// Returns the default options for this output.
     pub fn new(output: Output) -> Options {
         let encoder = Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off);
-        Options { output, encoder, position: None, takes_over: false, may_lack_address: false }
+        Options { output, encoder, position: None, takes_over: false }
     }
 }

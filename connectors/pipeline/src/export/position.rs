@@ -79,12 +79,8 @@ pub(crate) struct PositionFile {
     /// Locked by the run that uses `path`, which itself is replaced again and again.
     lock: PathBuf,
     scope: Scope,
-    /// Its first run began with new records.
-    began_at_end: bool,
     /// A hash of this run's filter.
     filter: Option<String>,
-    /// When this run began, if it names no other machine.
-    began_here: Option<Timestamp>,
     /// Set after a save of this run that has succeeded.
     written: Option<Written>,
     /// The file has lines with changes.
@@ -112,32 +108,19 @@ impl PositionFile {
             next: beside(".next"),
             lock: beside(".lock"),
             scope,
-            began_at_end: false,
             filter: None,
-            began_here: None,
             written: None,
             has_changes: false,
         }
     }
 
-    /// For a run that names no other machine, and began at this time. If it finds no channel, the address may have been forgotten: a later
-    /// run with an address begins at that time, and not with the first record.
-    pub(crate) fn here(self, began_here: Option<Timestamp>) -> PositionFile {
-        PositionFile { began_here, ..self }
-    }
-
-    /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
-    pub(crate) fn begin(&mut self, begins_at_end: bool, filter: Option<&str>) -> Option<&'static str> {
+    /// Notes this run's filter. Returns true if the last run had another one.
+    pub(crate) fn begin(&mut self, filter: Option<&str>) -> bool {
         let (saved, has_changes) = changes::apply(&fs::read(&self.path).unwrap_or_default());
-        let saved = Some(saved).filter(|saved| !saved.is_null());
         self.has_changes = has_changes;
-        self.began_at_end = saved.as_ref().map_or(begins_at_end, |saved| saved["began_at_end"] == true);
         self.filter =
             filter.map(|text| Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect());
-        match saved?["filter"].as_str() {
-            Some(before) if Some(before) != self.filter.as_deref() => Some("the last run had another filter"),
-            _ => self.began_at_end.then_some("the first run began at the end of the channel"),
-        }
+        saved["filter"].as_str().is_some_and(|before| Some(before) != self.filter.as_deref())
     }
 
     /// Keeps other runs from using the position until the file is dropped: both would write the same records, and cut off the output of
@@ -174,7 +157,7 @@ impl PositionFile {
     fn parse(&self, text: &[u8]) -> Result<Option<Saved>> {
         let path = self.path.display();
         let (value, _) = changes::apply(text);
-        if began(&value, self.began_here.is_some()).is_some() {
+        if began(&value).is_some() {
             return Ok(None);
         }
         let is_closed = value["closed"] == true;
@@ -311,14 +294,6 @@ impl PositionFile {
         if saved.is_closed {
             value["closed"] = true.into();
         }
-        if self.began_at_end {
-            value["began_at_end"] = true.into();
-        }
-        if let Some(began) = self.began_here.filter(|_| self.began_at_end)
-            && saved.positions.iter().all(|(_, position)| *position == BEFORE_FIRST)
-        {
-            value["absent_here"] = began.0.into();
-        }
         if let Some(filter) = &self.filter {
             value["filter"] = filter.as_str().into();
         }
@@ -330,7 +305,7 @@ impl PositionFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) fn save_began(&self, time: Timestamp) -> Result<()> {
-        self.replace(&json!({ "began": time.0, "began_at_end": self.began_at_end }), true).map(drop)
+        self.replace(&json!({ "began": time.0 }), true).map(drop)
     }
 
     /// Returns the new length.
@@ -345,7 +320,13 @@ impl PositionFile {
             drop(file);
             fs::rename(&self.next, &self.path).map(|()| line.len() as u64)
         };
-        save().with_context(|| format!("the position cannot be saved in {}", self.path.display()))
+        let path = self.path.display();
+        match save() {
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => Err(Error::Unusable(format!(
+                "the position cannot be saved in {path}, since a file that is mounted cannot be replaced: mount its directory instead"
+            ))),
+            saved => saved.with_context(|| format!("the position cannot be saved in {path}")),
+        }
     }
 
     /// `None`: the position in the channel is unknown.
@@ -401,8 +382,8 @@ impl PositionFile {
 
 /// When the first run began that used the position file at `path`, if none has reached the node.
 #[doc(hidden)]
-pub fn first_run_began(path: &Path, is_here: bool) -> Option<Timestamp> {
-    began(&changes::apply(&fs::read(path).ok()?).0, is_here)
+pub fn first_run_began(path: &Path) -> Option<Timestamp> {
+    began(&changes::apply(&fs::read(path).ok()?).0)
 }
 
 /// Returns the positions in the channel's partitions, if an earlier run has found that it has some.
@@ -420,8 +401,8 @@ pub fn resave_position(selection: &Selection, content: &[u8]) -> Option<(Channel
     file.content(&saved, None).map(|content| (saved.positions, content))
 }
 
-fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
-    saved["began"].as_i64().or(saved["absent_here"].as_i64().filter(|_| !is_here)).map(Timestamp)
+fn began(saved: &Value) -> Option<Timestamp> {
+    saved["began"].as_i64().map(Timestamp)
 }
 
 /// The position in one channel, as it stands in the file.
@@ -692,7 +673,7 @@ mod tests {
         }
         assert_eq!(rewrites, 1);
         let mut next = of_pattern(&path, "a/*");
-        next.begin(false, None);
+        next.begin(None);
         next.compact(&saved).unwrap();
         assert!(serde_json::from_slice::<Value>(&text()).is_ok());
         fs::write(&path, "replaced by somebody").unwrap();

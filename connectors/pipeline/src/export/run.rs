@@ -21,8 +21,6 @@ impl Chooser for AllRecords {}
 /// It goes on after a loss, and after the failure of one channel among several: these are events. It commits the selection's cursor
 /// once a second and at the end. Beside a position file, that cursor is a [trailing](Selection::trailing_cursor) one.
 ///
-/// There is no position before a run has reached the node. So with the default start, the records that were sent until then are left out.
-///
 /// # Errors
 /// The output or the position cannot be written, the source has failed as a whole, or the cursor cannot be committed.
 ///
@@ -43,7 +41,7 @@ pub async fn run(
     }
     let mut exporter = Exporter::open(&selection, options, on_event)?;
     let mut source = tokio::select! {
-        source = Source::open(node, &selection, exporter.saved_positions()) => source?,
+        source = exporter.open_source(node, &selection) => source?,
         () = &mut stop => return Ok(()),
     };
     let (events, commits) = (exporter.events(), selection.cursor.is_some() || source.has_trailing_cursor);

@@ -27,6 +27,8 @@ pub(super) enum Sink {
 pub(super) struct Opening<'a> {
     pub(super) scope: &'a Scope,
     pub(super) saves: bool,
+    /// The next run continues after what is written, by a position file or a cursor.
+    pub(super) keeps_place: bool,
     /// Only what is about this kind of output is left of it.
     pub(super) saved: Option<&'a mut Saved>,
     /// The run begins with stored records, which it repeats if its position file was lost.
@@ -39,12 +41,14 @@ impl Opening<'_> {
         if !matches!(output, Output::ChannelFiles(_)) {
             self.saved.iter_mut().for_each(|saved| saved.files.clear());
         }
+        let keeps_place = self.keeps_place;
         Ok(match output {
             Output::Stream(descriptor) => {
                 let unterminated = self.saved.is_some_and(|saved| saved.unterminated);
-                Sink::Stream(OutputStream::new(OutputFile::stdout(descriptor), encoder, unterminated))
+                let stream = OutputStream::new(OutputFile::stdout(descriptor), encoder, unterminated);
+                Sink::Stream(stream.awaiting_reader(keeps_place))
             }
-            Output::File(path) => Sink::Stream(self.file(&path, encoder)?),
+            Output::File(path) => Sink::Stream(self.file(&path, encoder)?.awaiting_reader(keeps_place)),
             Output::ChannelFiles(dir) => Sink::ChannelFiles(self.channel_files(&dir, encoder)?),
             Output::RecordFiles(_) if !matches!(self.scope, Scope::Channel(_)) => {
                 return Err(Error::Unusable(

@@ -239,7 +239,10 @@ impl<'a> Export<'a> {
 
     /// Saves the position of the first record, which may take long. After a kill, a start such as "the last ten" would mean another one.
     fn save_start(&mut self, first: Offset) -> Result<()> {
-        if self.keeps_place() && self.exporter.saved_positions().is_none() {
+        if self.exporter.saved_positions().is_some() {
+            return self.exporter.check_saving();
+        }
+        if self.keeps_place() {
             self.unfinished = Some(first);
             self.write()?;
             self.exporter.save_now()?;

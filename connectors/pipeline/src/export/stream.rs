@@ -26,13 +26,27 @@ pub(crate) struct OutputStream {
     /// The last record in the buffer, and that in the file, has no delimiter: one is due if another record follows.
     unterminated: bool,
     written_unterminated: bool,
+    awaits_reader: bool,
 }
 
 impl OutputStream {
     /// Writes to `file`; `written_unterminated` if the record before had no delimiter.
     pub(crate) fn new(file: OutputFile, encoder: Encoder, written_unterminated: bool) -> OutputStream {
         let buffer = Vec::with_capacity(MAX_WRITE);
-        OutputStream { file, encoder, buffer, is_buffered: false, unterminated: false, written_unterminated }
+        OutputStream {
+            file,
+            encoder,
+            buffer,
+            is_buffered: false,
+            unterminated: false,
+            written_unterminated,
+            awaits_reader: false,
+        }
+    }
+
+    /// With `awaits_reader`, a write to a pipe succeeds only when the reader has read it, so that no position passes unread records.
+    pub(crate) fn awaiting_reader(self, awaits_reader: bool) -> OutputStream {
+        OutputStream { awaits_reader, ..self }
     }
 
     /// Whether the buffer can take the record. If not, [`write`](Self::write) first.
@@ -90,7 +104,7 @@ impl OutputStream {
         if self.written_unterminated {
             self.buffer.splice(..0, self.encoder.ending().iter().copied());
         }
-        self.file.write_all(&self.buffer).map_err(|error| match error.kind() {
+        self.write_buffer().map_err(|error| match error.kind() {
             io::ErrorKind::BrokenPipe => Error::OutputClosed,
             _ => Error::Io { what: "the output cannot be written".into(), source: error },
         })?;
@@ -99,6 +113,11 @@ impl OutputStream {
         // Give back the memory of a single huge record.
         self.buffer.shrink_to(4 * MAX_WRITE);
         Ok(())
+    }
+
+    fn write_buffer(&mut self) -> io::Result<()> {
+        self.file.write_all(&self.buffer)?;
+        if self.awaits_reader { self.file.wait_until_read() } else { Ok(()) }
     }
 
     /// The file that takes the records.

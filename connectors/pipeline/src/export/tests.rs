@@ -11,7 +11,7 @@ async fn open(node: &Node, selection: &Selection, dir: &Path) -> (Exporter, Sour
     let mut options = Options::new(Output::File(dir.join("out")));
     options.position = Some(dir.join("position"));
     let exporter = Exporter::open(selection, options, drop).unwrap();
-    let source = Source::open(node, selection, exporter.saved_positions()).await.unwrap();
+    let source = exporter.open_source(node, selection).await.unwrap();
     (exporter, source)
 }
 
@@ -56,6 +56,19 @@ async fn a_channel_that_is_created_after_the_first_run_is_exported_whole() {
         assert!(matches!(run().await, Err(Error::Channel(_))));
         node.sender("a/b").open().await.unwrap().send("1").await.unwrap().durable().await.unwrap();
         run().await.unwrap();
+        assert_eq!(fs::read_to_string(dir.path().join("out")).unwrap(), "1\n", "{target}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_position_file_begins_at_the_first_record() {
+    for target in ["a/b", "a/*"] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::builder().data_dir(dir.path().join("data")).start().await.unwrap();
+        node.sender("a/b").open().await.unwrap().append(["1"]).await.unwrap();
+        let mut options = Options::new(Output::File(dir.path().join("out")));
+        options.position = Some(dir.path().join("position"));
+        run(&node, &Selection::new(target), options, std::future::pending(), drop).await.unwrap();
         assert_eq!(fs::read_to_string(dir.path().join("out")).unwrap(), "1\n", "{target}");
     }
 }

@@ -37,6 +37,11 @@ class Position:
 Start: TypeAlias = Literal["earliest", "latest"] | int | datetime | timedelta | Position
 
 
+def default_start(cursor: str | None) -> Start:
+    """A new cursor that began at the end would pass the stored records for good."""
+    return "latest" if cursor is None else "earliest"
+
+
 def nanoseconds(time: datetime | timedelta) -> int:
     if isinstance(time, datetime):
         time = time.astimezone(UTC) - datetime.fromtimestamp(0, UTC)

@@ -12,7 +12,7 @@ from ..errors import Code, Gap, ProtocolError, Refused, Truncated
 from . import batch
 from .batch import Record, Source
 from .connection import Connection
-from .fields import Position, Start, encode_channel, encode_cursor, encode_start, nanoseconds
+from .fields import Position, Start, default_start, encode_channel, encode_cursor, encode_start, nanoseconds
 from .frames import CursorReply, Data, Frame, Numbers, Opened, OpenedWithContent, Type, Why, unexpected
 from .session import Request, Session
 from .stream import WINDOW, Stream
@@ -55,7 +55,7 @@ class ReceiverSession(Session):
     def __init__(
         self,
         channel: str,
-        start: Start = "latest",
+        start: Start | None = None,
         *,
         filter: str | None = None,
         cursor: str | None = None,
@@ -65,6 +65,8 @@ class ReceiverSession(Session):
         on_new_log: Callable[[str], None] | None = None,
     ) -> None:
         super().__init__()
+        if start is None:
+            start = default_start(cursor)
         self.channel, self._source, self._window = channel, Source(channel), window
         self.log = self._log = log
         text = batch.to_bytes(filter or "", "the filter", MAX_FILTER)

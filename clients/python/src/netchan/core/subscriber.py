@@ -11,7 +11,7 @@ from functools import partial
 from ..errors import Code, Refused
 from .batch import Record
 from .connection import Connection
-from .fields import Position, Start, encode_cursor, encode_start, encode_text
+from .fields import Position, Start, default_start, encode_cursor, encode_start, encode_text
 from .frames import CursorReply, Cursors, Data, Frame, Type, Watched, unexpected
 from .multiplex import Multiplexer
 from .pattern import Pattern
@@ -32,7 +32,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
     def __init__(
         self,
         selection: str,
-        start: Start | Mapping[str, Position] = "latest",
+        start: Start | Mapping[str, Position] | None = None,
         *,
         filter: str | None = None,
         cursor: str | None = None,
@@ -40,7 +40,9 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
     ) -> None:
         super().__init__()
         self._saved: dict[str, Position] = {}
-        if isinstance(start, Mapping):
+        if start is None:
+            start = default_start(cursor)
+        elif isinstance(start, Mapping):
             self._saved, start = dict(start), 0
             for name, position in self._saved.items():
                 if not (isinstance(name, str) and isinstance(position, Position)):
