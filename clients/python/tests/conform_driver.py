@@ -39,7 +39,9 @@ def printing_events(target: str) -> Iterator[None]:
     try:
         yield
     except netchan.Gap as gap:
-        say_about(target, gap.channel, "gap", gap.start, gap.end)
+        # The kit keeps no list of deletions, and has no line for a gap whose offsets are unknown.
+        if gap.start < gap.end:
+            say_about(target, gap.channel, "gap", gap.start, gap.end)
     except netchan.Truncated as truncated:
         say_about(target, truncated.channel, "truncated", truncated.end)
     except netchan.Conflict as conflict:

@@ -1,9 +1,14 @@
 import re
+import struct
+from types import SimpleNamespace
 
 import pytest
 from conftest import ROOT, fill, numbers, payloads, until
+from scripted import LOG, Scripted
 
 import netchan
+from netchan.core import frames
+from netchan.core.frames import Type
 from netchan.core.pattern import Pattern
 from netchan.core.subscriber import SHARED_WINDOW
 
@@ -13,6 +18,17 @@ def by_channel(records):
     for record in records:
         found.setdefault(record.channel.partition("/")[2], []).append(record.payload)
     return found
+
+
+def records_and_gaps(receiver):
+    records, gaps = [], []
+    while True:
+        try:
+            if not (record := receiver.recv()):
+                return records, gaps
+            records.append(record)
+        except netchan.Gap as gap:
+            gaps.append((gap.channel.partition("/")[2], gap.start, gap.end))
 
 
 def test_patterns_match_as_in_the_specification():
@@ -64,8 +80,77 @@ def test_the_next_run_continues_in_old_new_and_replaced_channels(api, node, targ
         fill(f"{target}/{name}", ["3"])
     start = "latest" if cursor else receiver.positions
     with api.Receiver(f"{target}/*", start=start, cursor=cursor, follow=False) as receiver:
-        assert by_channel(receiver) == {"a": numbers(len(seen["a"]), 4), "b": [b"3"], "c": [b"3"]}
+        records, gaps = records_and_gaps(receiver)
+    assert by_channel(records) == {"a": numbers(len(seen["a"]), 4), "b": [b"3"], "c": [b"3"]}
+    assert gaps == ([("b", len(seen["b"]), 3)] if len(seen["b"]) < 3 else [])
     assert "/b was deleted" in caplog.text
+
+
+@pytest.mark.parametrize("cursor", [None, "c"])
+def test_the_unread_records_of_deleted_channels_are_gaps_until_a_commit(api, node, target, cursor):
+    def run(start, commits=True):
+        with api.Receiver(f"{target}/*", start=start, cursor=cursor, follow=False) as receiver:
+            records, gaps = records_and_gaps(receiver)
+            if cursor and commits:
+                receiver.commit()
+        return len(records), gaps, "earliest" if cursor else receiver.positions
+
+    for name in "abc":
+        fill(f"{target}/{name}", numbers(2))
+    count, gaps, start = run("earliest")
+    assert (count, gaps) == (6, [])
+    for name in "a", "unseen":
+        fill(f"{target}/{name}", numbers(3))
+    for name in "a", "b", "unseen":
+        node.command("rm", f"{target}/{name}", "--yes")
+    expected = 0, [("a", 2, 5), ("unseen", 0, 3)]
+    assert run(start, commits=False)[:2] == expected
+    count, gaps, start = run(start)
+    assert (count, gaps) == expected
+    assert run(start)[:2] == (0, [])
+
+
+def test_positions_without_a_place_get_the_gaps_of_their_own_logs(api, node, target):
+    fill(f"{target}/a", numbers(1))
+    with api.Receiver(f"{target}/*", start="earliest", follow=False) as receiver:
+        [record] = receiver
+    saved = {record.channel: receiver.positions[record.channel]}
+    saved[f"{record.channel}-lost"] = netchan.Position(bytes(range(16)), 1, 7)
+    for name in "a", "earlier":
+        fill(f"{target}/{name}", numbers(2))
+        node.command("rm", f"{target}/{name}", "--yes")
+    with api.Receiver(f"{target}/*", start=saved, follow=False) as receiver:
+        assert records_and_gaps(receiver) == ([], [("a", 1, 3), ("a-lost", 7, 7)])
+
+
+def test_a_gap_comes_after_the_records_of_its_log_and_before_those_of_the_next(api, node, target):
+    lines = [bytes(60_000)] * 200  # more than a window
+    with api.Receiver(f"{target}/*") as receiver:
+        fill(f"{target}/a", lines)
+        node.command("rm", f"{target}/a", "--yes")
+        fill(f"{target}/a", ["again"])
+        records = []
+        with pytest.raises(netchan.Gap) as gap:
+            records.extend(iter(receiver.recv, None))
+        assert (gap.value.start, gap.value.end, gap.value.reason) == (len(records), 200, "deleted")
+        assert receiver.recv().payload == b"again"
+
+
+def test_opening_goes_on_while_the_node_answers(monkeypatch):
+    receiver = netchan.aio.Receiver("127.0.0.1:1/*", open_timeout=10)
+    node = Scripted(receiver._session)
+    monkeypatch.setattr("netchan._handle.time", SimpleNamespace(monotonic=lambda: node.now))
+    timeouts = receiver._open_timeouts()
+    assert next(timeouts) == 10
+    listed = frames.encode(Type.WATCHED, 1, struct.pack("<?HB1s16s", False, 1, 1, b"a", LOG))
+    for piece in listed[:20], listed[20:]:
+        node.now += 9
+        receiver._session.receive(piece, node.now)
+        node.now += 1
+        assert next(timeouts) == 9
+    node.now += 9
+    node.send(Type.PONG, "<Q", 0, stream=0)
+    assert next(timeouts, None) is None
 
 
 def test_a_cursor_begins_before_any_channel_and_can_be_taken(api, target):

@@ -26,6 +26,7 @@ ONLY_SENT = {"HELLO", "OPEN", "CLOSE", "PUBLISH_OPEN", "PUBLISH", "PUBLISH_CLOSE
 RECEIVED = {kind for kind in Type if kind.name not in {*ONLY_SENT, "CURSOR_TAKE", "CURSOR_COMMIT", "GREASE"}}
 RECEIVED -= {Type.CREATE, Type.DESCRIPTION}  # settings are not read
 RECEIVED -= {Type.WATCH, Type.CURSOR_SET, Type.CURSORS, Type.APPEND, Type.SHARED_CREDIT, Type.LOOKUP}
+RECEIVED -= {Type.PATTERN_CURSOR, Type.DELETIONS}
 WORDS = {"Sync": 0, "Interval": 1, "Os": 2, "Retention": 1, "Written": 1, "Durable": 2, "Token": 1}
 WORDS |= {"Dialler": 1, "Listener": 2, "STAT": 0x28, **Code.__members__, **Type.__members__}
 
@@ -99,6 +100,9 @@ def expected_frame(vector):
             return fields["more"], [tuple(cursor["key"].values()) for cursor in fields["cursors"]]
         case Type.WATCHED:
             return fields["complete"], [(it["name"], bytes.fromhex(it["log"])) for it in fields["channels"]]
+        case Type.DELETIONS_REPLY:
+            listed = [frames.Deletion(**it | {"log": bytes.fromhex(it["log"])}) for it in fields["deletions"]]
+            return frames.Deletions(**fields | {"deletions": listed})
         case Type.SERVES:
             return kind, tuple(WORDS[name] for name in fields["types"])
         case Type.GOAWAY:

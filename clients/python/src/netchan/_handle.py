@@ -7,7 +7,6 @@ from typing import Generic, Literal, TypeAlias, TypeVar
 
 from . import _process
 from ._endpoint import Endpoint
-from .core.connection import HANDSHAKE_TIMEOUT
 from .core.session import Session
 from .errors import Closed, Timeout
 
@@ -47,9 +46,9 @@ class Handle(Generic[S]):
         return self._session.finished
 
     def _open_timeouts(self) -> Iterator[float | None]:
-        """Yield `open_timeout`, and then the time for each step of the handshake that was under way."""
+        """Yield `open_timeout`, and then more time for as long as the node goes on answering."""
         yield (timeout := self._endpoint.open_timeout)
-        step_time, attempt = min(timeout or 0, HANDSHAKE_TIMEOUT), self._session.attempts
+        step_time, attempt = timeout or 0, self._session.attempts
         while self._session.attempts == attempt:
             if (left := self._session.last_step + step_time - time.monotonic()) <= 0:
                 return

@@ -129,7 +129,10 @@ class ReceiverBase(Handle[SubscriberSession]):
 
     @property
     def positions(self) -> dict[str, Position]:
-        """The position in each channel or partition, by its name."""
+        """The position in each channel or partition, by its name. Save all entries.
+
+        A pattern has one more, "#deletions", which tells how far its deleted channels were reported.
+        """
         with self._lock:
             return self._session.positions
 

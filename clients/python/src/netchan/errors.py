@@ -83,7 +83,11 @@ class Closed(Error):
 
 
 class Gap(Error):
-    """The records from `start` up to, but not including, `end` are gone. Receiving can continue."""
+    """The records from `start` up to, but not including, `end` are gone. Receiving can continue.
+
+    `reason` is "retention", "damaged", or "deleted" for a channel of a pattern. If the node cannot tell where
+    that has ended, `end` equals `start`. If it has also forgotten its name, `channel` is empty.
+    """
 
     channel = ""
     """The name of the channel or partition."""
@@ -93,7 +97,13 @@ class Gap(Error):
         self.start, self.end, self.reason = start, end, reason
 
     def __str__(self) -> str:
-        text = f"records {self.start} to {self.end - 1} are gone ({self.reason}); receive again to continue"
+        if self.start < self.end:
+            text = f"records {self.start} to {self.end - 1} are gone ({self.reason})"
+        elif self.channel:
+            text = "it was deleted, with any records that were not read yet"
+        else:
+            text = "more channels were deleted than the node remembers; some may have had unread records"
+        text += "; receive again to continue"
         return f"{self.channel}: {text}" if self.channel else text
 
 

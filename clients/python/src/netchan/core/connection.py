@@ -73,6 +73,11 @@ class Connection:
         """True once streams can be opened."""
         return self._expected is None and self._served is not None
 
+    @property
+    def is_within_frame(self) -> bool:
+        """True if the last bytes have begun a frame, and have not finished it."""
+        return bool(self._input)
+
     def declares(self, kind: Type) -> bool:
         """Return true if the node has named this type in SERVES."""
         return kind in (self._served or ())

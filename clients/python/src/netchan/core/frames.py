@@ -51,6 +51,7 @@ class Type(IntEnum):
     END = 0x19
     CLOSE = 0x1A
     WAITING = 0x1B
+    PATTERN_CURSOR = 0x1E
     PUBLISH_OPEN = 0x20
     PUBLISH_OPENED = 0x21
     PUBLISH = 0x22
@@ -72,6 +73,8 @@ class Type(IntEnum):
     CALL = 0x43
     APPEND = 0x4A
     APPEND_REPLY = 0x4B
+    DELETIONS = 0x4E
+    DELETIONS_REPLY = 0x4F
     DIGEST = 0x81
     SERVES = 0x82
     SHARED_CREDIT = 0x83
@@ -81,10 +84,11 @@ class Type(IntEnum):
 # These sets include the types that this client has no use for.
 OF_CONNECTION = {*range(0x01, 0x0A), Type.SERVES}
 OF_STREAM = {Type.ERROR, *range(0x0E, 0x1E), *range(0x20, 0x4C), Type.DIGEST}
+OF_STREAM |= {Type.PATTERN_CURSOR, Type.DELETIONS, Type.DELETIONS_REPLY}
 OPENING = set(bytes.fromhex("10 20 26 27 28 2a 2c 2d 2f 30 32 34 36 38 39 3a 3b 3d 3f 41 42 43 44 46 47 48"))
-OPENING |= {Type.LOOKUP}
+OPENING |= {Type.LOOKUP, Type.PATTERN_CURSOR, Type.DELETIONS}
 ENDING = {Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY, Type.CURSORS_REPLY}
-ENDING |= {Type.LOOKUP_REPLY}
+ENDING |= {Type.LOOKUP_REPLY, Type.DELETIONS_REPLY}
 
 
 class Welcome(NamedTuple):
@@ -152,6 +156,23 @@ class Watched(NamedTuple):
     channels: list[tuple[str, bytes]]  # a name and a log id
 
 
+class Deletion(NamedTuple):
+    number: int
+    name: str
+    log: bytes
+    first: int
+    end: int | None  # None if the node could not read the log
+    cursor: int | None
+
+
+class Deletions(NamedTuple):
+    more: bool
+    after: int | None
+    missed: int | None
+    next: int
+    deletions: list[Deletion]
+
+
 class Found(NamedTuple):
     record: Record
     epoch: int
@@ -193,6 +214,7 @@ Frame: TypeAlias = (
     | CursorReply
     | Cursors
     | Watched
+    | Deletions
     | LookupReply
     | Numbers
     | Refused
@@ -295,6 +317,22 @@ def _read_page(reader: Reader) -> LookupReply:
     return LookupReply(position, is_first, following, partition, content, records)
 
 
+def _read_deletion(reader: Reader) -> Deletion:
+    (number,), name = reader.unpack("<Q"), reader.channel()
+    log, first, *offsets = reader.unpack("<16sQQQ")
+    end, cursor = (None if offset == NO_OFFSET else offset for offset in offsets)
+    return Deletion(number, name, log, first, end, cursor)
+
+
+def _read_deletions(reader: Reader) -> Deletions:
+    more, after, missed, following, count = reader.unpack("<?QQQH")
+    reader.require(0 < following < NO_OFFSET and (after < following or not more) and count <= 128)
+    deletions = [_read_deletion(reader) for _ in range(count)]
+    numbers = [after or following, *(deletion.number for deletion in deletions)]
+    reader.require(all(earlier < later <= following for earlier, later in pairwise(numbers)))
+    return Deletions(more, after or None, missed or None, following, deletions)
+
+
 def _read(kind: int, reader: Reader) -> Frame:
     match kind:
         case Type.DATA:
@@ -359,6 +397,8 @@ def _read(kind: int, reader: Reader) -> Frame:
             complete, count = reader.unpack("<?H")
             reader.require(count <= 128)
             return Watched(complete, [(reader.channel(), reader.take(16)) for _ in range(count)])
+        case Type.DELETIONS_REPLY:
+            return _read_deletions(reader)
         case Type.LOOKUP_REPLY:
             return _read_page(reader)
     raise ProtocolError(f"the node has sent frame {kind:#04x}, which nothing has asked for")

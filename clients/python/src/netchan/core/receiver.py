@@ -71,10 +71,11 @@ class ReceiverSession(Session):
         self.log = self._log = log
         text = batch.to_bytes(filter or "", "the filter", MAX_FILTER)
         self._selection = encode_channel(channel) + struct.pack("<H", len(text)) + text
-        self._start, self._filtered, self._follow = start, bool(text), follow
+        self.start, self._filtered, self._follow = start, bool(text), follow
         self._not_before = nanoseconds(start) if isinstance(start, datetime) and not cursor else -math.inf
         self._stop = math.inf  # the last offset to wait for, if the receiver does not follow
         self.complete = False  # all that there will be has arrived
+        self.is_sealed = False  # the stream has ended at the seal
         self._digest = _Digest()
         # The network is at _received. The application is before the `ready` records, which end at _taken.
         self._received = self._taken = start if isinstance(start, Position) and not cursor else None
@@ -185,7 +186,7 @@ class ReceiverSession(Session):
                 self._request(Type.CURSOR_SET, encode_start(0, 0) + self._cursor)
                 self._request(Type.CURSOR_TAKE, self._take)
             case CursorReply(generation, positions) if kind == Type.CURSOR_TAKE:
-                self._generation, self._start = generation, 0
+                self._generation, self.start = generation, 0
                 self._received = self._taken = positions[0] if positions else None
             case Refused() if kind != Type.CURSOR_COMMIT or reply.code in (
                 Code.CURSOR_TAKEN,
@@ -203,7 +204,7 @@ class ReceiverSession(Session):
             return None
         credit = max(self._window - self.queued_bytes, 0)
         # A channel that has been opened, and is missing now, was deleted: waiting would hide that.
-        start = encode_start(self._received or self._start, self._follow and not self._log)
+        start = encode_start(self._received or self.start, self._follow and not self._log)
         stream = Stream(connection, Type.OPEN, start + struct.pack("<Q", credit) + self._selection, credit)
         may_grow = not self.log or connection.channels  # NC-FLW-018
         stream.window = Window(self._window, MAX_WINDOW if may_grow else self._window)
@@ -237,7 +238,7 @@ class ReceiverSession(Session):
                 self._report(Truncated(end), Position(at.log, self._opened_epoch, end))
             case Numbers(Type.END, (Why.SEALED, at.offset)):
                 self._digest.check(at.offset)
-                self.complete = stream.closing = True
+                self.complete = self.is_sealed = stream.closing = True
             case _:
                 raise unexpected(frame)
         if self.complete:
@@ -248,9 +249,9 @@ class ReceiverSession(Session):
             case Numbers(Type.WAITING):
                 self.accepted = True
                 # All records of the channel will be new, also if it appears between two connections.
-                is_count = isinstance(self._start, int) and self._start < 0
-                if is_count or isinstance(self._start, str | timedelta):
-                    self._start = 0
+                is_count = isinstance(self.start, int) and self.start < 0
+                if is_count or isinstance(self.start, str | timedelta):
+                    self.start = 0
             case Opened():
                 # A position keeps its epoch until TRUNCATED, so that a cut before that hides no rollback.
                 if not self._received:

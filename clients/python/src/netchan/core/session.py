@@ -60,7 +60,7 @@ class Session(ABC):
         self.wake: Callable[[], None] = lambda: None
         self.accepted = False  # by the node, on any connection
         self.attempts = 0
-        self.last_step = -math.inf  # of the handshake that is under way
+        self.last_step = -math.inf  # towards being accepted; an answer to PING is none
         self.finished = False
         self.error: Exception | None = None  # the end of the session
         self.failure: Exception | None = None  # the end of the last connection
@@ -113,7 +113,10 @@ class Session(ABC):
             for number, frame in self._connection.receive(data, now):
                 if isinstance(frame, Refused) and frame.retryable:
                     raise frame
+                self.last_step = now
                 self._dispatch(self._connection, number, frame, now)
+            if self._connection.is_within_frame:
+                self.last_step = now
         except Error as error:
             self._fail(error)
 

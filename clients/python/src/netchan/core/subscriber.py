@@ -1,6 +1,7 @@
 """Receiving from one log, from all partitions of a channel, or by pattern (spec/18-patterns.md)."""
 
 import logging
+import math
 import struct
 from collections import OrderedDict, deque
 from collections.abc import Mapping
@@ -11,8 +12,9 @@ from functools import partial
 from ..errors import Code, Refused
 from .batch import Record
 from .connection import Connection
-from .fields import Position, Start, default_start, encode_cursor, encode_start, encode_text
-from .frames import CursorReply, Cursors, Data, Frame, Type, Watched, unexpected
+from .deletions import DeletionReports
+from .fields import NO_OFFSET, Position, Start, default_start, encode_cursor, encode_start, encode_text
+from .frames import CursorReply, Cursors, Data, Deletion, Deletions, Frame, Numbers, Type, Watched, unexpected
 from .multiplex import Multiplexer
 from .pattern import Pattern
 from .receiver import ReceiverSession
@@ -22,6 +24,8 @@ from .stream import WINDOW, Stream
 MAX_SLOTS, MAX_MATCHES = 128, 16_384
 LARGE_WINDOWS, SMALL_WINDOW = 8, 65_536
 SHARED_WINDOW = 16 * 1024 * 1024
+HOLD_RENEWAL = 1800.0
+PLACE = "#deletions"  # among the positions; its offset is the place in the node's list of deletions
 _GONE = (Code.DELETED, Code.NO_CHANNEL, Code.OTHER_LOG)
 logger = logging.getLogger("netchan")
 
@@ -48,6 +52,16 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
                 if not (isinstance(name, str) and isinstance(position, Position)):
                     raise TypeError("start must map the names of channels to values of Position")
                 encode_start(position, 0)
+        place = self._saved.pop(PLACE, None)
+        resumed_at = place.offset if place and cursor is None else None
+        self._deletions = DeletionReports(resumed_at or None, bool(self._saved) and cursor is None)
+        self._early: dict[
+            ReceiverSession, int
+        ] = {}  # with the round of deletions that their records wait for
+        self._early_shares: dict[ReceiverSession, int] = {}  # of `_held`
+        self._processed = 0  # the place that the pattern cursor is to have
+        self._place_request: Request | None = None
+        self._keeps_place = False  # the node stores pattern cursors, and the token may have one
         self._start: Start = start  # of the next channel that is announced
         self._selection, self._cursor, self._follow = selection, cursor, follow
         self._new_part = partial(ReceiverSession, filter=filter, cursor=cursor, follow=follow)
@@ -64,6 +78,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         # These belong to one connection.
         self._announced: set[str] = set()
         self._current = False
+        self._hold_due = -math.inf
         self._arrived, self._granted = 0, -WINDOW
         if self._wildcard:
             self._watch(Pattern(selection))
@@ -79,19 +94,28 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
 
     @property
     def positions(self) -> dict[str, Position]:
-        return self._saved | {name: at for name, part in self._parts.items() if (at := part.position)}
+        own = {name: at for name, part in self._parts.items() if (at := part.position)}
+        positions = self._saved | own | self._deletions.positions()
+        if self._wildcard and (place := self._deletions.place):
+            positions[PLACE] = Position(bytes(16), 0, place)
+        return positions
 
     @property
     def ended(self) -> bool:
         """True once the application has got all that there will be."""
         expects_more = self._follow and (self._wildcard or len(self._parts) < self._partitions)
-        return self.accepted and not (expects_more or self._unfinished or self._turns or self.ready)
+        has_more = self._unfinished or self._turns or self.ready or self._early
+        may_have_gaps = self._wildcard and not self._deletions.is_idle
+        return self.accepted and not (expects_more or has_more or may_have_gaps)
 
     def next_record(self) -> Record | None:
         """Return the next record if one has arrived. Raise `Gap` and `Truncated` in their places."""
         with suppress(IndexError):
             return self.ready.popleft()
-        while self._turns:
+        while True:
+            self._report_deletions()
+            if not self._turns:
+                return None
             part = next(iter(self._turns))
             if not part.finished:  # the rest of a deleted log precedes a new one of that name
                 self._turns.move_to_end(part)
@@ -106,7 +130,6 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
                 self.discard()
                 self.failure = part.failure
                 self.finish(part.error)
-        return None
 
     def commit(self) -> Requests:
         """Move the cursor of each log to its position."""
@@ -115,7 +138,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         self.check()
         positions = {name: at for name, part in self._parts.items() if (at := part.position)}
         moved = [name for name, at in positions.items() if not self._is_committed(name, at)]
-        requests = []
+        requests = [place] if (place := self._commit_place()) else []
         for name in moved or list(positions)[:1]:  # any commit shows whether another receiver has the cursor
             if request := self._parts[name].commit():
                 self._commits[name] = positions[name], request
@@ -129,6 +152,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
     def connected(self, connection: Connection) -> None:
         super().connected(connection)
         self._announced, self._current = set(), False
+        self._hold_due = -math.inf
         self._arrived, self._granted = 0, -WINDOW
         if not self._pattern:
             self._connect(self._parts[self._selection])
@@ -139,10 +163,12 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
 
     def discard(self) -> None:
         """Drop the records that were not returned, and receive no more."""
-        for part in {*self._parts.values(), *self._turns}:
+        for part in {*self._parts.values(), *self._turns, *self._early}:
             self._unfinished.add(part)
             part.close()
         self._turns.clear()
+        self._early.clear()
+        self._early_shares.clear()
 
     def _begin(self, part: ReceiverSession) -> None:
         self._add(part.channel, part)
@@ -160,7 +186,83 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
 
     def _on_deleted(self, name: str) -> None:
         self._report_deleted(name)
+        if log := (part := self._parts[name]).log:
+            self._deletions.note_gone(name, log, part)
         self._remove(name)
+
+    def _on_saved_deleted(self, name: str, position: Position) -> None:
+        self._report_deleted(name)
+        self._deletions.note_gone(name, position.log, position)
+
+    def _on_cursor_in_earlier_log(self, name: str) -> None:
+        self._report_deleted(name)
+        is_covered = self._deletions.has_list and not self._deletions.is_incomplete
+        if not is_covered and not self.accepted:
+            self._deletions.note_unknown(name)
+
+    def _report_deletions(self) -> None:
+        """Raise the next gap of a deleted channel. Then let the channels that have waited take turns."""
+        while self._wildcard and not self.finished and self._deletions.report(self._start, self._is_read):
+            for part, awaited in list(self._early.items()):
+                if awaited <= self._deletions.done:
+                    self._release(part)
+            self.wake()
+
+    def _release(self, part: ReceiverSession) -> None:
+        self._turns[part] = self._early_shares.pop(part, 0)
+        del self._early[part]
+
+    def _is_read(self, deletion: Deletion) -> bool:
+        if (part := self._parts.get(deletion.name)) and part.log == deletion.log:
+            self._on_deleted(deletion.name)
+        if not (part := self._deletions.reader_of(deletion.log)):
+            return True
+        # All earlier logs are reported, so the records that have arrived need not wait any longer.
+        if part in self._early:
+            self._release(part)
+        return part not in self._turns
+
+    def _commit_place(self) -> Request | None:
+        """Move the pattern cursor past the deletions that were reported."""
+        reports, last = self._deletions, self._place_request
+        is_unconfirmed = last is not None and not isinstance(last.reply, Numbers)
+        if reports.place and self._keeps_place and (reports.to_commit > self._processed or is_unconfirmed):
+            self._processed = reports.to_commit
+            self._place_request = self._store_pattern_cursor()
+            return self._place_request
+        return None
+
+    def _store_pattern_cursor(self) -> Request:
+        assert self._pattern
+        assert self._cursor
+        place = struct.pack("<Q", self._processed or NO_OFFSET)
+        return self._request(Type.PATTERN_CURSOR, self._pattern.encoded + encode_cursor(self._cursor) + place)
+
+    def _advance(self, connection: Connection, now: float) -> None:
+        if self._wildcard:
+            self._follow_deletions(connection, now)
+        super()._advance(connection, now)
+
+    def _follow_deletions(self, connection: Connection, now: float) -> None:
+        """The first requests go before WATCH, so that no deletion falls between them and its list."""
+        assert self._pattern
+        if self._cursor and now >= self._hold_due:
+            self._hold_due = now + HOLD_RENEWAL
+            self._keeps_place = connection.declares(Type.PATTERN_CURSOR)
+            if self._keeps_place:
+                self._store_pattern_cursor()
+        self._deletions.has_list = connection.declares(Type.DELETIONS)
+        if not self._deletions.has_list or not self._deletions.take_request():
+            return
+        cursor = encode_cursor(self._cursor) if self._cursor else bytes(1)
+        after = struct.pack("<Q", self._deletions.after or 0)
+        self._request(Type.DELETIONS, self._pattern.encoded + cursor + after)
+
+    def _on_deletions(self, page: Deletions) -> None:
+        self._deletions.on_page(page)
+        if page.after is None and self._cursor:
+            # The next run is to be told from here on, also if this one never commits.
+            self._commit_place()
 
     def _report_deleted(self, name: str) -> None:
         """Only a pattern goes on after a deletion. The partitions of a channel end like a single log."""
@@ -209,8 +311,9 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
             self._opening.discard(part)
         if part.complete:
             self._unfinished.discard(part)
-        self._held += part.queued_bytes - self._turns.get(part, 0)
-        self._turns[part] = part.queued_bytes
+        shares = self._early_shares if part in self._early else self._turns
+        self._held += part.queued_bytes - shares.get(part, 0)
+        shares[part] = part.queued_bytes
 
     def _on_refusal(self, part: ReceiverSession, refusal: Refused) -> None:
         is_whole = not (self._pattern or part.position or "@" in self._selection)
@@ -242,6 +345,12 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
                     )
             case CursorReply() if kind == Type.CURSOR_TAKE:
                 pass
+            case Deletions() if kind == Type.DELETIONS:
+                self._on_deletions(reply)
+            case Refused(code=Code.PERMISSION) if kind == Type.PATTERN_CURSOR:
+                self._keeps_place = False
+            case Numbers(Type.DONE) | Refused() if kind == Type.PATTERN_CURSOR:
+                pass  # records must also leave a node that cannot store it; a commit tells of that
             case Refused():
                 raise reply
             case _:
@@ -251,6 +360,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         if not isinstance(frame, Watched):
             raise unexpected(frame)
         stream.opened = True
+        if self._follow or not self._listed:
+            self._deletions.next_round()  # the node sends this frame for a deletion too
         for name, log in frame.channels:
             self._on_announced(name, log)
         if frame.complete and not self._current:
@@ -271,10 +382,15 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         if name not in self._parts:
             saved = self._saved.pop(name, None)
             if saved and saved.log != log:
-                self._report_deleted(name)
+                self._on_saved_deleted(name, saved)
             start = saved if saved and saved.log == log else self._start
             window = WINDOW if len(self._unfinished) < LARGE_WINDOWS else SMALL_WINDOW
-            self._begin(self._new_part(name, start, log=log, window=window, on_new_log=self._report_deleted))
+            part = self._new_part(
+                name, start, log=log, window=window, on_new_log=self._on_cursor_in_earlier_log
+            )
+            if self._wildcard:
+                self._early[part] = self._deletions.next_round()
+            self._begin(part)
         elif self._wildcard and self._follow:
             self._parts[name].complete = False  # the node may have been restored to a time before the seal
         self._connect(self._parts[name])
@@ -284,7 +400,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         for name in self._parts.keys() - self._announced:
             self._on_deleted(name)
         for name in filter(self._pattern.matches, self._saved):
-            self._report_deleted(name)
+            self._on_saved_deleted(name, self._saved[name])
         if self._cursor and not (self._listed or self._parts or self._cursor_found):
             key = encode_text(self._pattern.placeholder, "a name", 255) + encode_cursor(self._cursor)
             self._request(Type.CURSOR_TAKE, encode_start("earliest", 0b11) + bytes(8) + key)
