@@ -147,7 +147,7 @@ pub enum ErrorKind {
     /// A node has ended for good, and had or may have had records that were not received. Reported once; receiving continues with the
     /// other nodes.
     Retired,
-    /// More channels were deleted while a receiver of [deletions](crate::PatternBuilder::report_deletions) was away than the node
+    /// More channels were deleted while a [receiver of a pattern](crate::PatternBuilder#deleted-channels) was away than the node
     /// remembers. Some may have had unread records. Reported once; receiving continues.
     MissedDeletions,
     /// The channel has no [index](netchan_proto::Settings::keys) of its keys.
@@ -164,11 +164,6 @@ impl ErrorKind {
     #[must_use]
     pub fn is_loss(self) -> bool {
         matches!(self, ErrorKind::Gap { .. } | ErrorKind::Truncated { .. })
-    }
-
-    /// Returns true for the errors by which a pattern's receiver reports deletions, and then continues.
-    pub(crate) fn is_deletion_report(self) -> bool {
-        matches!(self, ErrorKind::Deleted | ErrorKind::MissedDeletions)
     }
 
     /// Whether the same call may succeed later without any change by the caller.

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan::{
-    Before, ChannelPositions, Error, ErrorKind, Node, Offset, PatternBuilder, PatternReceiver, Permissions,
-    Received, Settings, Start, Tokio,
+    Before, ChannelPositions, Error, ErrorCause, ErrorKind, Node, Offset, PatternBuilder, PatternReceiver,
+    Permissions, Received, Settings, Start, Tokio,
 };
 use tokio::time::{sleep, timeout};
 
@@ -79,15 +79,76 @@ async fn a_busy_reader_is_told_of_every_deletion_before_the_next_channel_of_that
             let is_whole = |(first, second)| own == format!("{first} deleted {second} deleted 0");
             assert!([("1..3", "0..2"), ("1 2", "0..2")].into_iter().any(is_whole), "{name}: {own}");
         }
-        assert!(
-            drain(&mut plain).await.iter().all(|line| line
-                .rsplit(' ')
-                .next()
-                .unwrap()
-                .parse::<u64>()
-                .is_ok())
-        );
+        let all = drain(&mut plain).await;
+        for name in &names[1..] {
+            let prefix = format!("{name} ");
+            let own = all.iter().filter_map(|line| line.strip_prefix(&prefix)).collect::<Vec<_>>().join(" ");
+            assert!(["1..3 0..2 0", "1 2 0..2 0"].contains(&own.as_str()), "{name}: {own}");
+        }
+        assert!(all.iter().all(|line| line.starts_with("chat/") && !line.starts_with("chat/0 ")));
     }
+}
+
+// NC-REM-016, NC-REM-017
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_has_not_asked_gets_only_the_gaps_until_it_commits_or_saves() {
+    for has_cursor in [true, false] {
+        let node = start().await;
+        let open = async |saved: &ChannelPositions| {
+            let chats = node.receiver_of("chat/*").from(Start::Earliest);
+            let chats = if has_cursor { chats.cursor("view") } else { chats.resume(saved.clone()) };
+            chats.open().await.unwrap()
+        };
+        let save = async |mut receiver: PatternReceiver<Tokio>| {
+            assert!(!has_cursor || receiver.commit_received().await.is_ok());
+            receiver.positions()
+        };
+        for channel in ["chat/1", "chat/2", "chat/3"] {
+            send(&node, channel, 2).await;
+        }
+        let mut receiver = open(&ChannelPositions::default()).await;
+        assert_eq!(drain(&mut receiver).await.len(), 6);
+        node.delete("chat/3").await.unwrap();
+        assert_eq!(drain(&mut receiver).await, [""; 0]);
+        let saved = save(receiver).await;
+
+        for (channel, count) in [("chat/1", 3), ("chat/2", 0), ("chat/unseen", 3)] {
+            send(&node, channel, count).await;
+            node.delete(channel).await.unwrap();
+        }
+        assert_eq!(drain(&mut open(&saved).await).await, ["chat/1 2..5", "chat/unseen 0..3"]);
+        let mut receiver = open(&saved).await;
+        assert_eq!(receiver.recv().await.unwrap_err().why(), Some(ErrorCause::ChannelDeleted));
+        let saved = save(receiver).await;
+        let mut receiver = open(&saved).await;
+        assert_eq!(drain(&mut receiver).await, ["chat/unseen 0..3"]);
+        let saved = save(receiver).await;
+        assert_eq!(drain(&mut open(&saved).await).await, [""; 0]);
+    }
+}
+
+// NC-REM-009
+#[tokio::test(start_paused = true)]
+async fn readers_of_some_partitions_are_each_told_of_their_own_after_an_absence() {
+    let node = start().await;
+    let run = async |numbers: &[u16]| {
+        let some = node.receiver_of("orders@*").partitions(numbers.to_vec()).cursor("view");
+        let mut receiver = some.open().await.unwrap();
+        let lines = drain(&mut receiver).await;
+        receiver.commit_received().await.unwrap();
+        lines
+    };
+    for numbers in [&[0, 2][..], &[1]] {
+        assert_eq!(run(numbers).await, [""; 0]);
+    }
+    node.sender("orders").partitions(3).open().await.unwrap().close().await.unwrap();
+    for partition in ["orders@1", "orders@2"] {
+        send(&node, partition, 2).await;
+    }
+    node.delete("orders").await.unwrap();
+    assert_eq!(run(&[0, 2]).await, ["orders@2 0..2"]);
+    assert_eq!(run(&[1]).await, ["orders@1 0..2"]);
+    assert_eq!(run(&[0, 2]).await, [""; 0]);
 }
 
 // NC-REM-017, NC-REM-018
@@ -186,13 +247,15 @@ async fn positions_without_a_place_and_logs_without_an_entry_are_reported_too() 
     send(&node, "chat/1", 1).await;
     let mut plain = node.receiver_of("chat/*").from(Start::Earliest).open().await.unwrap();
     drain(&mut plain).await;
-    let saved: ChannelPositions = plain.positions();
+    let saved: ChannelPositions = plain.positions().iter().map(|(name, at)| (name.clone(), *at)).collect();
     for channel in ["chat/unseen", "chat/1"] {
         send(&node, channel, 1).await;
         node.delete(channel).await.unwrap();
     }
     let resumed = async |node| drain(&mut chats(node).resume(saved.clone()).open().await.unwrap()).await;
     assert_eq!(resumed(&node).await, ["chat/1 1..2", "chat/1 deleted"]);
+    let mut unasked = other.receiver_of("chat/*").resume(saved.clone()).open().await.unwrap();
+    assert_eq!(drain(&mut unasked).await, ["Deleted"], "it may have had unread records");
     assert_eq!(resumed(&other).await, ["Deleted"], "its end is unknown");
 }
 
@@ -260,6 +323,60 @@ async fn a_token_for_a_part_of_the_pattern_holds_no_other_channel_and_sees_no_ot
     node.delete("chat/a").await.unwrap();
     assert_eq!(describe(receiver.recv().await.map(Option::unwrap)), "chat/a deleted");
     receiver.commit_received().await.unwrap();
+}
+
+// NC-REM-004
+#[tokio::test]
+async fn tokens_for_parts_of_a_pattern_each_keep_a_place_of_their_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let may = Permissions::READ.and(Permissions::CURSORS);
+    let builder = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").token("admin");
+    let node = builder.grant_on("a", may, "chat/a*").grant_on("b", may, "chat/b*").start().await.unwrap();
+    let pattern = format!("{}/chat/*", node.local_addr().unwrap());
+    let run = async |token: &str| {
+        let client = Node::builder().token(token).start().await.unwrap();
+        let mut receiver = client.receiver_of(&pattern).cursor("view").follow(false).open().await.unwrap();
+        let mut lines = Vec::new();
+        while let Some(received) = receiver.recv().await.transpose() {
+            lines.push(describe(received));
+        }
+        receiver.commit_received().await.unwrap();
+        lines
+    };
+    for token in ["a", "b"] {
+        send(&node, &format!("chat/{token}"), 0).await;
+        assert_eq!(run(token).await, [""; 0]);
+    }
+    for channel in ["chat/a1", "chat/b1"] {
+        send(&node, channel, 2).await;
+        node.delete(channel).await.unwrap();
+    }
+    assert_eq!(run("b").await, ["chat/b1 0..2"]);
+    assert_eq!(run("a").await, ["chat/a1 0..2"]);
+    assert_eq!(run("a").await, [""; 0]);
+}
+
+// NC-REM-020
+#[tokio::test(start_paused = true)]
+async fn each_push_without_a_cursor_fails_once_for_the_records_of_a_deleted_channel_and_holds_none() {
+    let node = start().await;
+    let push = async |to| node.push("logs/*", to).follow(false).run().await.map_err(|it| describe(Err(it)));
+    send(&node, "logs/a", 5).await;
+    send(&node, "logs/b", 5).await;
+    assert_eq!((push("one/").await, push("two/").await), (Ok(10), Ok(10)));
+
+    send(&node, "logs/a", 50).await;
+    node.delete("logs/a").await.unwrap();
+    for to in ["one/", "two/"] {
+        assert_eq!(push(to).await, Err("logs/a 5..55".to_owned()));
+        assert_eq!(push(to).await, Ok(0));
+    }
+
+    let brief = Settings::default().hold_cursors(Some(1 << 30)).expire_idle(Some(HOUR));
+    node.create("logs/new", brief).await.unwrap();
+    send(&node, "logs/new", 2).await;
+    sleep(3 * HOUR).await;
+    assert_eq!(push("one/").await, Err("logs/new 0..2".to_owned()));
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ pub struct Selection {
     pub partitions: Vec<u16>,
     /// Orders the records of a pattern by time, and waits so long for a channel without any.
     pub merge: Option<Duration>,
-    /// Has a pattern [report deletions](netchan::PatternBuilder::report_deletions), which a source returns as [losses](crate::Next::Loss).
+    /// Has a pattern also [report the deletions](netchan::PatternBuilder::report_deletions) that have lost nothing, which a source returns as [losses](crate::Next::Loss).
     /// Off by default; exports, loads and collectors turn it on.
     pub reports_deletions: bool,
     #[debug(skip)]

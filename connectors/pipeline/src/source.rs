@@ -26,8 +26,8 @@ pub enum Next<R = RecordBatch> {
     Records(R),
     /// Records are lost: there is a gap or a roll-back, or a node has retired with some. Receiving continues.
     ///
-    /// If the selection [reports deletions](Selection::reports_deletions), [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come
-    /// here too. The former follows the gap for any unread records, and is no loss itself.
+    /// [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] of a pattern come here too. If the selection
+    /// [reports deletions](Selection::reports_deletions), the former follows the gap for any unread records, and need not be a loss itself.
     Loss(Error),
     /// One of several channels or nodes has failed. The others continue.
     Failed(Error),

@@ -31,6 +31,20 @@ use crate::{error::ErrorKind, event::Event};
 /// Without an address, a pattern selects channels of this machine. Only `NAME@*`, the partitions of one channel, is
 /// [looked for in the cluster](crate::Node::locate) as that channel is.
 ///
+/// # Deleted channels
+/// If a channel is deleted or expires with records that were not received, `recv` returns [`ErrorKind::Gap`] for them. The error has the
+/// channel's [name](Error::channel) and its [log](Error::log), and receiving continues. It comes after the channel's last record, and
+/// before any record of a new channel with its name.
+///
+/// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
+/// program was away, even those that it has never seen. The error comes again in the next run unless a commit or the saved
+/// positions follow it. Any commit counts for all deletions before it. A receiver that does not [follow](Self::follow)
+/// ends with [`ErrorKind::NoChannel`] if the last channel was deleted; commit or save then too.
+///
+/// If the node cannot tell where a deleted channel has ended, `recv` returns [`ErrorKind::Deleted`] in place of the gap. A node remembers
+/// its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`] once. Receiving
+/// continues after both.
+///
 /// # Examples
 /// The node applies a filter to all channels, and sends only the records that match.
 ///
@@ -174,17 +188,11 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
         builder
     }
 
-    /// Has `recv` report each channel that is deleted or expires: [`ErrorKind::Gap`] if it had records that were not received, and
-    /// then [`ErrorKind::Deleted`]. Both have its [name](Error::channel) and its [log](Error::log), and receiving continues. They come
-    /// after the channel's last record, and before any record of a new channel with its name.
+    /// Has `recv` return [`ErrorKind::Deleted`] for each channel that is deleted or expires, after the
+    /// [gap for its unread records](Self#deleted-channels), if it has any. Both errors come again in the next run unless a commit or the
+    /// saved positions follow `Deleted`.
     ///
-    /// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
-    /// program was away, even those that it has never seen. Both errors come again in the next run unless a commit or the saved
-    /// positions follow `Deleted`. Any commit counts for all deletions before it. A receiver that does not [follow](Self::follow)
-    /// ends with [`ErrorKind::NoChannel`] if the last channel was deleted; commit or save then too.
-    ///
-    /// A node remembers its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`]
-    /// once; compare what the program knows with [`Node::channels`](crate::Node::channels) then.
+    /// After [`ErrorKind::MissedDeletions`], compare what the program knows with [`Node::channels`](crate::Node::channels).
     ///
     /// # Examples
     /// ```
@@ -281,9 +289,8 @@ impl<Rt: Handles> PatternBuilder<Rt> {
         } else {
             let wish = partitioned_channel(&options).map_or(Wish::Node, Wish::Receive);
             let connector = destination.route(wish).await?.connector()?;
-            let saved = options.resume.clone().filter(|_| self.reports_deletions && options.cursor.is_none());
             let core = PatternCore::new(&runtime.node(), options).trailing(trailing);
-            let core = core.reporting(self.reports_deletions, saved.as_ref());
+            let core = core.reporting(self.reports_deletions);
             PatternDriver::One(ClientDriver::new(core, runtime, connector))
         };
         Ok(PatternReceiver::settled(driver).await)

@@ -162,7 +162,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// pass the deletion in it.
     fn return_next(&mut self) -> Option<Result<Option<Received>, Error>> {
         let next = self.try_next()?;
-        if next.as_ref().is_err_and(|error| error.kind().is_deletion_report()) {
+        if next.as_ref().is_err_and(Error::is_deletion_report) {
             self.driver().confirm_report();
         }
         Some(next)
@@ -199,7 +199,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// later are read as after [`PatternBuilder::from`].
     pub fn seek(&mut self, start: Start) {
         // A deletion concerns every start, and the next one waits until it is returned.
-        self.pending_error.take_if(|error| !error.kind().is_deletion_report());
+        self.pending_error.take_if(|error| !error.is_deletion_report());
         (self.failure, self.is_over) = (Failure::default(), false);
         self.driver().seek(start);
     }
@@ -282,8 +282,8 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
     ///
     /// # Errors
     /// [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] are returned once, and reading continues. An error
-    /// that ends one channel is returned once, with its name, and the other channels continue; a deleted
-    /// channel is one only with [`report_deletions`](PatternBuilder::report_deletions). An error that ends all channels is returned again by every later call. A lost
+    /// that ends one channel is returned once, with its name, and the other channels continue. The unread records of a
+    /// [deleted channel](PatternBuilder#deleted-channels) are a gap. An error that ends all channels is returned again by every later call. A lost
     /// connection is not an error; the receiver reconnects, until
     /// [`give_up_after`](PatternBuilder::give_up_after) if that is set.
     ///
@@ -411,8 +411,8 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     ///
     /// # Errors
     /// [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] are returned once, and reading continues. An error
-    /// that ends one channel is returned once, with its name, and the other channels continue; a deleted
-    /// channel is one only with [`report_deletions`](PatternBuilder::report_deletions). An error that ends all channels is returned again by every later call. A lost
+    /// that ends one channel is returned once, with its name, and the other channels continue. The unread records of a
+    /// [deleted channel](PatternBuilder#deleted-channels) are a gap. An error that ends all channels is returned again by every later call. A lost
     /// connection is not an error; the receiver reconnects, until
     /// [`give_up_after`](PatternBuilder::give_up_after) if that is set.
     pub fn recv(&mut self) -> Result<Option<Received>, Error> {

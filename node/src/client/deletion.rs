@@ -15,7 +15,8 @@ pub(crate) fn records_are_gone(from: Offset, to: Offset, reason: &str) -> String
 
 pub(crate) fn gap(name: &ChannelName, log: LogId, from: Offset, to: Offset) -> Error {
     let text = records_are_gone(from, to, "the channel was deleted, or has expired");
-    Error::new(ErrorKind::Gap { from, to, why: GapReason::Retention }, text).of(name).with_log(Some(log))
+    let error = Error::new(ErrorKind::Gap { from, to, why: GapReason::Retention }, text);
+    error.of(name).with_log(Some(log)).with_cause(Some(ErrorCause::ChannelDeleted))
 }
 
 pub(crate) fn deleted(name: &ChannelName, log: LogId, is_end_known: bool) -> Error {
@@ -27,4 +28,12 @@ pub(crate) fn deleted(name: &ChannelName, log: LogId, is_end_known: bool) -> Err
 pub(crate) fn missed(pattern: &Pattern) -> Error {
     let text = "more channels were deleted meanwhile than the node remembers; some may have had records that were not read";
     Error::new(ErrorKind::MissedDeletions, text).of(pattern)
+}
+
+impl Error {
+    /// Returns true for the errors by which a pattern's receiver reports deletions, and then continues.
+    pub(crate) fn is_deletion_report(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Deleted | ErrorKind::MissedDeletions)
+            || self.why() == Some(ErrorCause::ChannelDeleted)
+    }
 }

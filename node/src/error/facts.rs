@@ -26,9 +26,11 @@ pub enum ErrorCause {
     /// [`ErrorKind::Config`]: the node has lost records that it had acknowledged to a named producer, as after a restore. A new sender
     /// with that ID continues where they are missing.
     RecordsLost,
-    /// [`ErrorKind::Deleted`] as a [report](crate::PatternBuilder::report_deletions): the node cannot tell where the channel has ended,
+    /// [`ErrorKind::Deleted`] as a [report](crate::PatternBuilder#deleted-channels): the node cannot tell where the channel has ended,
     /// so unread records may be gone without a [`Gap`](ErrorKind::Gap). It is of an earlier release, or was restored.
     UnknownEnd,
+    /// [`ErrorKind::Gap`]: the records are gone with their whole channel, which was deleted or has expired.
+    ChannelDeleted,
     /// [`ErrorKind::Denied`] or [`ErrorKind::Content`]: the channel refuses a record for its key, headers or payload. The sender goes on.
     RefusedRecord,
     /// [`ErrorKind::Content`]: the channel has binary, compressed or encrypted values, and takes no plain bytes. Use a typed sender,

@@ -2,16 +2,18 @@
 //!
 //! What a request carries, its reply and the right it needs are in the table of `netchan_proto`'s `wire/table.rs`.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use netchan_proto::limits::{MAX_CURSORS, MAX_LIST, MAX_READERS};
 use netchan_proto::members::Undelivered;
 use netchan_proto::wire::{
-    Counters, CursorInfo, Cursors, CursorsReply, Done, ErrorFrame, GroupInfo, GroupsReply, ListReply,
-    NodeStatus, QueueInfo, QueuesReply, ReaderInfo, Readers, ReadersReply, Reply, Request, StreamId,
+    Counters, CursorInfo, Cursors, CursorsReply, Deletions, Done, ErrorFrame, GroupInfo, GroupsReply,
+    ListReply, NodeStatus, PatternCursor, QueueInfo, QueuesReply, ReaderInfo, Readers, ReadersReply, Reply,
+    Request, StreamId,
 };
-use netchan_proto::{ChannelName, ErrorCode, Permissions, Rights};
+use netchan_proto::{ChannelName, ErrorCode, Pattern, Permissions, Rights};
 
 use super::error_frame::stopping;
 use super::job_result::JobResult;
@@ -46,6 +48,21 @@ pub(super) fn is_for_member(request: &Request) -> bool {
 /// True if a node that is [out of service](NodeCore::out_of_service) answers the request.
 pub(super) fn needs_no_store(request: &Request) -> bool {
     is_for_member(request) || matches!(request, Request::Status | Request::Bucket)
+}
+
+/// The pattern under which a token keeps its place, if it sees only a part of `pattern`. Under `pattern` itself it would hold the other
+/// channels for ever, and pass their deletions for the receivers that see them.
+fn stand_in_for(rights: &Rights, pattern: &Pattern) -> Option<Pattern> {
+    if rights.sees_all_of(Permissions::CURSORS, pattern) {
+        return None;
+    }
+    let rules = rights.by_pattern().map(|(may, channels)| (may, channels.as_str()));
+    let mut scope = BTreeSet::new();
+    for (may, channels) in rules.chain([(rights.everywhere(), "**")]) {
+        let needed = [Permissions::READ, Permissions::CURSORS].into_iter().filter(|right| may.has(*right));
+        scope.extend(needed.map(|right| format!("{right}={channels}")));
+    }
+    PatternCursor::stand_in(["token", pattern.as_str()].into_iter().chain(scope.iter().map(String::as_str)))
 }
 
 fn keeps_port() -> ErrorFrame {
@@ -127,16 +144,20 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
             node.groups().restart(&key);
             Reply::Done(Done { final_offset: None })
         }
-        Request::PatternCursor(asked) => {
-            // It would hold for ever the channels that its receiver cannot see.
-            if !rights.sees_all_of(Permissions::CURSORS, &asked.pattern) {
-                let text = "the token lacks the rights `read` and `cursors` for some channels of the pattern";
-                return Err(ErrorFrame::new(ErrorCode::PERMISSION, text));
-            }
+        Request::PatternCursor(mut asked) => {
+            asked.pattern = stand_in_for(rights, &asked.pattern).unwrap_or(asked.pattern);
             store()?.cursors().renew_pattern(&asked, node.clock()).map_err(cursors::cursor_error_frame)?;
             Reply::Done(Done { final_offset: None })
         }
-        Request::Deletions(asked) => Reply::Deletions(store()?.deletions(&asked, reads)),
+        Request::Deletions(mut asked) => {
+            if asked.after.is_none()
+                && let Some(stand_in) = stand_in_for(rights, &asked.pattern)
+            {
+                let of_place = Deletions::new(stand_in, asked.cursor.clone(), None);
+                asked.after = store()?.deletions(&of_place, |_| false).after;
+            }
+            Reply::Deletions(store()?.deletions(&asked, reads))
+        }
         Request::Cursors(asked) => {
             let all = store()?.cursors();
             let (cursors, more) = visible::page(

@@ -1,6 +1,7 @@
 //! Pattern cursors, and the list of the logs that a node has deleted (spec/32-removal.md).
 
 use nom::number::complete::{le_u16, le_u64};
+use sha2::{Digest, Sha256};
 
 use super::cursor::cursor_name;
 use super::parse::{Parsed, Put, flag, invalid, log, maybe_offset, name, offset};
@@ -16,7 +17,7 @@ use crate::types::{ChannelName, LogId, Offset};
 pub enum DeletionsPlace {
     /// It stays as it is.
     Keep,
-    /// The receiver does not ask for deletions, so the cursor has no place.
+    /// The cursor loses its place.
     Clear,
     /// The deletions up to this number are processed.
     After(u64),
@@ -39,6 +40,20 @@ impl PatternCursor {
     #[must_use]
     pub fn new(pattern: Pattern, cursor: CursorName, place: DeletionsPlace) -> PatternCursor {
         PatternCursor { pattern, cursor, place }
+    }
+
+    /// The pattern of a pattern cursor that only keeps a place. It matches no channel in use, and so holds none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stand_in(subjects: impl IntoIterator<Item: AsRef<str>>) -> Option<Pattern> {
+        let mut hash = Sha256::new();
+        for subject in subjects {
+            hash.update(subject.as_ref());
+            hash.update([0]);
+        }
+        let digest: [u8; 32] = hash.finalize().into();
+        let id = u128::from_be_bytes(std::array::from_fn(|at| digest[at]));
+        Pattern::new(&format!("netchan.places/{id:032x}")).ok()
     }
 
     pub(super) fn parse(input: &[u8]) -> Parsed<'_, PatternCursor> {

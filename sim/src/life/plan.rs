@@ -188,7 +188,7 @@ impl Reading {
             follows: rng.percent(55),
             has_cursor,
             saves: !has_cursor || rng.percent(25),
-            reports_deletions: rng.percent(85),
+            reports_deletions: rng.percent(60),
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Reports the logs that the source has deleted, with the records that the hub lacks, and keeps the push's pattern cursor
-//! (spec/32-removal.md).
+//! (spec/32-removal.md). A push without a cursor has one too, which only keeps its place among the deletions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use netchan_proto::limits::HOLD_RENEWAL;
-use netchan_proto::wire::{Deletion, Deletions, DeletionsPlace, PatternCursor, Reply, Request};
-use netchan_proto::{ChannelName, Instant, LogId, Offset};
+use netchan_proto::wire::{
+    Deletion, Deletions, DeletionsPlace, DeletionsReply, PatternCursor, Reply, Request,
+};
+use netchan_proto::{ChannelName, CursorName, Instant, LogId, Offset, Pattern};
 
 use super::Push;
 use super::run::INTERVAL;
@@ -29,6 +31,20 @@ pub(super) struct Reporter {
     missing: BTreeMap<LogId, Option<ChannelName>>,
     /// The place of the last report, if the pattern cursor is not there yet.
     unsaved: Option<u64>,
+    /// The list has grown since the last reports, maybe only by other channels.
+    has_grown: bool,
+}
+
+/// The pattern cursor of a push to `to`.
+pub(super) fn pattern_cursor(
+    pattern: &Pattern,
+    cursor: Option<&CursorName>,
+    to: &str,
+) -> Option<(Pattern, CursorName)> {
+    match cursor {
+        Some(cursor) => Some((pattern.clone(), cursor.clone())),
+        None => PatternCursor::stand_in(["push", pattern.as_str(), to]).zip(CursorName::new("push").ok()),
+    }
 }
 
 impl<Rt: Runtime> Push<Rt> {
@@ -42,10 +58,10 @@ impl<Rt: Runtime> Push<Rt> {
 
     /// Returns false if it is worth another try.
     async fn store_hold(&self, place: DeletionsPlace) -> bool {
-        let Some(cursor) = self.cursor.clone() else { return true };
-        let request = Request::PatternCursor(PatternCursor::new(self.pattern.clone(), cursor, place));
+        let Some((pattern, cursor)) = self.pattern_cursor.clone() else { return true };
+        let request = Request::PatternCursor(PatternCursor::new(pattern, cursor, place));
         let stored = match Arc::clone(&self.runtime).request(request, self.source.clone()).await {
-            // The source is too old, or the token sees a part of the pattern. The channels still get their own cursors.
+            // The source is too old, or the token may store no cursors.
             Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Permission) => true,
             // The list of channels reports that.
             Err(error) if error.kind() == ErrorKind::Unreachable => false,
@@ -63,9 +79,29 @@ impl<Rt: Runtime> Push<Rt> {
     pub(super) async fn first_deletions(&self) -> Result<Reporter, Error> {
         self.patiently(|| async {
             let mut reporter = Reporter::default();
+            if self.cursor.is_none() {
+                reporter.fetched = self.stored_place().await?;
+            }
             self.fetch_deletions(&mut reporter).await.map(|()| reporter)
         })
         .await
+    }
+
+    async fn stored_place(&self) -> Result<Option<u64>, Error> {
+        let Some((pattern, cursor)) = self.pattern_cursor.clone() else { return Ok(None) };
+        let pages = self.pages(Deletions::new(pattern, Some(cursor), None)).await?;
+        Ok(pages.first().and_then(|page| page.after))
+    }
+
+    /// An older source has no list.
+    async fn pages(&self, asked: Deletions) -> Result<Vec<DeletionsReply>, Error> {
+        let replies =
+            match Arc::clone(&self.runtime).request(Request::Deletions(asked), self.source.clone()).await {
+                Err(error) if !error.is_retryable() => Vec::new(),
+                replies => replies?,
+            };
+        let page = |reply| if let Reply::Deletions(page) = reply { Some(page) } else { None };
+        Ok(replies.into_iter().filter_map(page).collect())
     }
 
     /// Reports deletions for as long as the push runs.
@@ -85,17 +121,12 @@ impl<Rt: Runtime> Push<Rt> {
         }
     }
 
-    /// Reads the new part of the list. An older source has none.
+    /// Reads the new part of the list.
     pub(super) async fn fetch_deletions(&self, reporter: &mut Reporter) -> Result<(), Error> {
         let missing = lock(&self.progress).missing();
-        let request =
-            Request::Deletions(Deletions::new(self.pattern.clone(), self.cursor.clone(), reporter.fetched));
-        let pages = match Arc::clone(&self.runtime).request(request, self.source.clone()).await {
-            Err(error) if !error.is_retryable() => Vec::new(),
-            pages => pages?,
-        };
-        for page in pages {
-            let Reply::Deletions(page) = page else { continue };
+        let asked = Deletions::new(self.pattern.clone(), self.cursor.clone(), reporter.fetched);
+        for page in self.pages(asked).await? {
+            reporter.has_grown |= page.after.is_some_and(|after| after < page.next);
             if page.missed.is_some() {
                 self.report(deletion::missed(&self.pattern));
             }
@@ -131,6 +162,11 @@ impl<Rt: Runtime> Push<Rt> {
         {
             name.inspect(|name| self.report(deletion::deleted(name, log, false)));
             lock(&self.progress).set_reported(log);
+        }
+        // Without a cursor, the source cannot tell that the deletions which it forgets were those of other channels.
+        if self.cursor.is_none() && reporter.unreported.is_empty() && std::mem::take(&mut reporter.has_grown)
+        {
+            reporter.unsaved = reporter.fetched;
         }
         self.save_place(reporter).await;
     }

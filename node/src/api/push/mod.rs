@@ -18,7 +18,7 @@ use self::progress::Progress;
 use crate::api::time_limit::RunInTime;
 use crate::client::publisher::MemoryBudget;
 use crate::driver::{NodeRuntime, Runtime};
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::sync::Mutex;
 use crate::target::{Remote, parse_pattern, parse_prefix};
 use crate::wake::lock;
@@ -56,7 +56,7 @@ pub struct PushBuilder<Rt: Runtime> {
     from: String,
     to: String,
     options: Options,
-    on_error: Listener,
+    on_error: Option<Listener>,
 }
 
 #[derive(Debug)]
@@ -77,8 +77,7 @@ impl<Rt: Runtime> PushBuilder<Rt> {
             patience: None,
             settings: Settings::default(),
         };
-        let on_error = Box::new(|error| tracing::warn!(%error, "the push goes on after an error"));
-        PushBuilder { runtime, from: from.to_owned(), to: to.to_owned(), options, on_error }
+        PushBuilder { runtime, from: from.to_owned(), to: to.to_owned(), options, on_error: None }
     }
 
     /// Sets whether it goes on with new records and channels (the default), up to 1,024 channels at a time. Otherwise it
@@ -122,13 +121,13 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     ///
     /// - [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] tell of records that the source no longer has.
     /// - [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come as for a [receiver](crate::PatternBuilder::report_deletions), after
-    ///   a gap for the records that the hub lacks. With a cursor, that includes the deletions since the last run.
+    ///   a gap for the records that the hub lacks. That includes the deletions since the last run.
     /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage, or while the hub is full.
     /// - The cause [`RecordsLost`](crate::ErrorCause::RecordsLost) tells that the hub has lost records. They are sent again.
     /// - [`ErrorKind::Exists`] may only warn that a new copy follows other records.
     /// - Any other error has stopped one channel, or the cursors. A push that follows tries again, at least once a minute.
     pub fn on_error(self, listener: impl FnMut(Error) + Send + 'static) -> PushBuilder<Rt> {
-        PushBuilder { on_error: Box::new(listener), ..self }
+        PushBuilder { on_error: Some(Box::new(listener)), ..self }
     }
 
     /// Runs the push, and returns the number of records that it has sent. One that follows ends only with an error.
@@ -136,6 +135,7 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     /// # Errors
     /// [`ErrorKind::Target`] for an invalid pattern or prefix; [`ErrorKind::Auth`] if the hub refuses the token; [`ErrorKind::Closed`] after a
     /// shutdown. One that does not follow also fails if no channel matches, and with the first error of a channel after it has copied the others.
+    /// Without a [listener](Self::on_error), it likewise fails with the first loss that it has met. The next run continues after that.
     ///
     /// # Cancel safety
     /// Cancel safe: the next push continues after the records that have reached the hub.
@@ -157,20 +157,24 @@ impl<Rt: Runtime> PushBuilder<Rt> {
             let (on_error, sent) = (Mutex::new(on_error), AtomicU64::new(0));
             let cursor = options.cursor.as_deref().map(CursorName::new).transpose()?;
             let (memory, progress) = (MemoryBudget::new(MEMORY), Mutex::default());
-            run::run(Arc::new(Push {
+            let pattern_cursor = deletions::pattern_cursor(&pattern, cursor.as_ref(), &to);
+            let push = Arc::new(Push {
                 runtime,
                 source,
                 pattern,
                 hub,
                 prefix,
                 cursor,
+                pattern_cursor,
                 options,
                 on_error,
+                untold_loss: Mutex::new(None),
                 sent,
                 memory,
                 progress,
-            }))
-            .await
+            });
+            let sent = run::run(Arc::clone(&push)).await?;
+            lock(&push.untold_loss).take().map_or(Ok(sent), Err)
         })
     }
 }
@@ -183,8 +187,11 @@ struct Push<Rt: Runtime> {
     hub: Option<Remote>,
     prefix: String,
     cursor: Option<CursorName>,
+    pattern_cursor: Option<(Pattern, CursorName)>,
     options: Options,
-    on_error: Mutex<Listener>,
+    on_error: Mutex<Option<Listener>>,
+    /// The first loss, if there is no listener.
+    untold_loss: Mutex<Option<Error>>,
     sent: AtomicU64,
     memory: MemoryBudget,
     progress: Mutex<Progress>,
@@ -192,7 +199,16 @@ struct Push<Rt: Runtime> {
 
 impl<Rt: Runtime> Push<Rt> {
     fn report(&self, error: Error) {
-        lock(&self.on_error)(error);
+        if let Some(listener) = &mut *lock(&self.on_error) {
+            return listener(error);
+        }
+        tracing::warn!(%error, "the push goes on after an error");
+        let is_loss = error.kind().is_loss()
+            || error.kind() == ErrorKind::MissedDeletions
+            || error.why() == Some(ErrorCause::UnknownEnd);
+        if is_loss {
+            lock(&self.untold_loss).get_or_insert(error);
+        }
     }
 
     /// Repeats a request while its node cannot be reached, as long as the options allow.

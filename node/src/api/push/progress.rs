@@ -164,6 +164,9 @@ impl<Rt: Runtime> Push<Rt> {
     }
 
     pub(super) async fn save_cursors(&self) {
+        if self.cursor.is_none() {
+            return;
+        }
         let logs: Vec<LogId> = lock(&self.progress).logs.keys().copied().collect();
         let mut saved = Ok(());
         for log in logs {

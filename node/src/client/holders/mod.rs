@@ -119,14 +119,16 @@ impl HoldersCore {
         HoldersCore { trailing_cursor, ..self }
     }
 
-    /// Has it report deletions, if `reports_deletions` is true.
+    /// Has it also report the deletions that have lost nothing, if `reports_deletions` is true.
     pub(crate) fn reporting(self, reports_deletions: bool) -> HoldersCore {
         HoldersCore { reports_deletions, ..self }
     }
 
     /// See [`PatternCore::confirm_report`].
     pub(crate) fn confirm_report(&mut self, now: Instant) {
-        self.machines().for_each(|(_, core)| core.confirm_report(now));
+        // A node whose record waits to be merged has given out no report since.
+        let parts = self.parts.iter_mut().filter(|part| part.head.is_none());
+        parts.filter_map(|part| part.core.as_mut()).for_each(|core| core.confirm_report(now));
     }
 
     /// The machines to drive, each with its node. Close the byte stream of one that is no longer among them.
@@ -167,7 +169,7 @@ impl HoldersCore {
         lock(&self.logs).forget_all();
         (self.options.start, self.start) = (start, Some(start));
         (self.is_closing, self.has_ended, self.failure) = (!self.options.follow, false, None);
-        self.errors.retain(|error| error.kind().is_deletion_report());
+        self.errors.retain(Error::is_deletion_report);
         for index in 0..self.parts.len() {
             let mut core =
                 self.parts[index].core.take().unwrap_or_else(|| self.core_for(&self.parts[index].listed));

@@ -210,7 +210,9 @@ impl HoldersCore {
         }
         let saved = &lock(&self.logs).saved;
         let saved = Some(saved).filter(|saved| self.resumes || !saved.is_of_first_run());
-        Box::new(core.trailing(self.trailing_cursor.clone()).reporting(self.reports_deletions, saved))
+        Box::new(
+            core.trailing(self.trailing_cursor.clone()).resuming(saved).reporting(self.reports_deletions),
+        )
     }
 
     /// Acts on what has happened to the connections.

@@ -156,7 +156,7 @@ impl PatternCore {
 
     /// The place in the list of deletions that a commit of these positions stands for.
     fn place_in(&self, positions: &ChannelPositions) -> Option<u64> {
-        positions.place_on(self.place_key()).or_else(|| self.reports.as_ref()?.place())
+        positions.place_on(self.place_key()).or_else(|| self.reports.place())
     }
 
     /// As [`commit`](Self::commit) with the current [`positions`](Self::positions).

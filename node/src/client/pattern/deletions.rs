@@ -10,12 +10,13 @@
 //! ```
 //!
 //! One report is made at a time, and the next only once the program has it. So nothing can overflow, and no position or commit passes a
-//! report that was not returned.
+//! report that was not returned. A report is empty if nothing is lost and the program has not asked for all deletions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::wire::{Deletion, Deletions, DeletionsReply, FrameType, Request, StreamId};
-use netchan_proto::{ChannelName, Instant, LogId, NodeId, Offset, Position, Start};
+use netchan_proto::{ChannelName, Instant, LogId, NodeId, Offset, Pattern, Position, Start};
 
 use super::state::{ChannelState, MatchingChannel};
 use super::{ChannelPositions, PatternCore, Phase};
@@ -26,6 +27,8 @@ use crate::error::Error;
 #[derive(Debug, Default)]
 pub(super) struct DeletionReports {
     state: State,
+    /// The program is also told of the deletions that have lost nothing.
+    tells_all: bool,
     /// The numbers of the last round that is wanted, of the last that has begun, and of the last whose reports were all returned.
     wanted: u64,
     begun: u64,
@@ -85,6 +88,16 @@ struct Report {
 }
 
 impl DeletionReports {
+    /// `saved` are the positions that the receiver resumes at, and `key` is that of its place among them.
+    pub(super) fn new(saved: Option<&ChannelPositions>, key: NodeId) -> DeletionReports {
+        DeletionReports {
+            place: saved.and_then(|saved| saved.place_on(key)),
+            resumes: saved.is_some(),
+            has_positions: saved.is_some_and(|saved| !saved.is_empty()),
+            ..DeletionReports::default()
+        }
+    }
+
     pub(super) fn is_request(&self, id: StreamId) -> bool {
         matches!(self.state, State::Asking(stream) if stream == id)
     }
@@ -114,15 +127,31 @@ impl DeletionReports {
     pub(super) fn positions(&self) -> impl Iterator<Item = (&ChannelName, Position)> {
         self.gone.values().filter_map(|gone| Some((&gone.name, gone.position?)))
     }
+
+    /// Moves past the current report, if all its errors were given out. Returns true if it has.
+    fn pass_report(&mut self) -> bool {
+        let Some(Report { log, place, .. }) = self.report.take_if(|it| it.errors.is_empty()) else {
+            return false;
+        };
+        if let Some(log) = log {
+            self.gone.remove(&log);
+        }
+        self.place = place.or(self.place);
+        self.last_reported = self.last_reported.max(place.unwrap_or(0));
+        true
+    }
 }
 
 impl PatternCore {
-    /// Has it report deletions, if `reports` is true. `saved` are the positions that it resumes at.
-    pub(crate) fn reporting(mut self, reports: bool, saved: Option<&ChannelPositions>) -> PatternCore {
-        let place = saved.and_then(|saved| saved.place_on(self.place_key()));
-        let (resumes, has_positions) = (saved.is_some(), saved.is_some_and(|saved| !saved.is_empty()));
-        self.reports = reports
-            .then(|| Box::new(DeletionReports { place, resumes, has_positions, ..Default::default() }));
+    /// Has it also report the deletions that have lost nothing, if `tells_all` is true.
+    pub(crate) fn reporting(mut self, tells_all: bool) -> PatternCore {
+        self.reports.tells_all = tells_all;
+        self
+    }
+
+    /// Has the receiver of one holder continue at its place among `saved`.
+    pub(crate) fn resuming(mut self, saved: Option<&ChannelPositions>) -> PatternCore {
+        self.reports = DeletionReports::new(saved, self.place_key());
         self
     }
 
@@ -131,12 +160,10 @@ impl PatternCore {
         self.share.as_ref().map_or(NodeId::NONE, |share| share.holder.node())
     }
 
-    /// Asks for a round that begins after this moment, and returns its number. Without reports, no channel waits for round 0.
+    /// Asks for a round that begins after this moment, and returns its number.
     pub(super) fn next_round(&mut self) -> u64 {
-        self.reports.as_mut().map_or(0, |reports| {
-            reports.wanted = reports.begun + 1;
-            reports.wanted
-        })
+        self.reports.wanted = self.reports.begun + 1;
+        self.reports.wanted
     }
 
     /// The node has hinted at a deletion. A receiver that is about to end leaves it to its next run, or a steady turnover would keep it
@@ -149,18 +176,27 @@ impl PatternCore {
 
     /// Notes that the log of a channel is gone, which is about to be forgotten or replaced. `position` is that of its stream, if it had one.
     pub(super) fn note_gone(&mut self, name: &ChannelName, stream: Option<(Start, Option<Position>)>) {
-        let Some(channel) = self.channels.get(name).filter(|_| self.reports.is_some()) else { return };
+        let Some(channel) = self.channels.get(name) else { return };
         // A receiver that keeps its place reports each deletion once, so its report has to speak for its later runs too.
         let wants_more = (self.options.follow && self.options.until.is_none()) || self.keeps_place();
         let (start, position) = match (&channel.state, stream) {
             (_, Some((start, position))) => (Some(start), position),
             (ChannelState::Queued(start), _) => (Some(*start), self.position_of(channel)),
-            (ChannelState::Done(position), _) if !wants_more => (None, *position),
+            (ChannelState::Done(position), _) if !wants_more || channel.sealed_on.is_some() => {
+                (None, *position)
+            }
             _ => (Some(self.later_start()), self.position_of(channel)),
         };
         let position = position.filter(|position| position.log == channel.log);
         let unread = start.map(|start| position.map_or(start, Start::Resume));
+        // A node could announce logs without end. The list of deletions also has those in which reading has not begun.
+        let is_replaced_in_list = self.listing.is_under_way() && channel.is_listed;
+        let is_dispensable =
+            position.is_none() && (is_replaced_in_list || self.reports.gone.len() >= MAX_MATCHES);
         let (log, round) = (channel.log, self.next_round());
+        if is_dispensable {
+            return;
+        }
         self.add_gone(log, GoneLog { name: name.clone(), unread, position, round });
     }
 
@@ -176,13 +212,11 @@ impl PatternCore {
     }
 
     fn add_gone(&mut self, log: LogId, gone: GoneLog) {
-        if let Some(reports) = &mut self.reports {
-            reports.gone.entry(log).or_insert(gone);
-        }
+        self.reports.gone.entry(log).or_insert(gone);
     }
 
     fn keeps_place(&self) -> bool {
-        self.stays_connected() || self.reports.as_ref().is_some_and(|reports| reports.resumes)
+        self.stays_connected() || self.reports.resumes
     }
 
     /// Notes the log of a channel's cursor. If that is an earlier one which the list may lack, this is the last chance to report it.
@@ -190,8 +224,7 @@ impl PatternCore {
         let Some(channel) = self.channels.get_mut(name).filter(|it| it.is_initial && it.log != log) else {
             return;
         };
-        let incomplete = self.reports.as_mut().and_then(|reports| reports.incomplete.as_mut());
-        if incomplete.is_some_and(|reported| reported.insert(log)) {
+        if self.reports.incomplete.as_mut().is_some_and(|reported| reported.insert(log)) {
             channel.log_of_cursor = Some(log);
         }
     }
@@ -205,12 +238,18 @@ impl PatternCore {
 
     /// Handles a page of the list. `None` stands for a node that has no list.
     pub(super) fn on_deletions(&mut self, page: Option<DeletionsReply>, now: Instant) {
-        let Some(reports) = &mut self.reports else { return };
+        let asked_for_place = self.pattern_of_place().is_some();
+        let reports = &mut self.reports;
         let Some(DeletionsReply { more, after, missed, next, deletions, .. }) = page else {
             reports.incomplete.get_or_insert_default();
             reports.state = State::Closing;
             return;
         };
+        if asked_for_place && after.is_some() {
+            reports.place = after;
+            reports.state = State::Due;
+            return;
+        }
         let missed = missed.filter(|_| reports.place().is_some() || reports.place.is_none());
         if reports.done == 0 && (after.is_none() || missed.is_some()) {
             reports.incomplete.get_or_insert_default();
@@ -230,9 +269,8 @@ impl PatternCore {
 
     /// Goes on until a report is ready, or the node or a stream has to be waited for.
     pub(super) fn advance_deletions(&mut self, now: Instant) {
-        while matches!(self.phase, Phase::Reading)
-            && let Some(reports) = self.reports.as_mut().filter(|reports| reports.report.is_none())
-        {
+        while matches!(self.phase, Phase::Reading) && self.reports.report.is_none() {
+            let reports = &mut self.reports;
             match &mut reports.state {
                 State::Idle if reports.wanted == reports.begun => return,
                 State::Idle => (reports.state, reports.begun) = (State::Due, reports.wanted),
@@ -267,9 +305,10 @@ impl PatternCore {
                     }
                 },
                 State::Closing => match reports.gone.iter().find(|(_, gone)| gone.round <= reports.begun) {
-                    Some((&log, GoneLog { name, .. })) => {
-                        let errors = [deleted(name, log, false)].into();
-                        self.set_report(errors, log, None);
+                    Some((&log, GoneLog { name, unread, .. })) => {
+                        let is_told = reports.tells_all || unread.is_some();
+                        let error = is_told.then(|| deleted(name, log, false));
+                        self.set_report(error.into_iter().collect(), log, None);
                     }
                     None => {
                         (reports.state, reports.done) = (State::Idle, reports.begun);
@@ -286,15 +325,23 @@ impl PatternCore {
             self.on_deletions(None, now);
             return true;
         }
-        let (pattern, cursor) = (self.options.pattern.clone(), self.cursor_name().cloned());
-        let (Some(reports), Some(connection)) = (&mut self.reports, self.reconnect.connection()) else {
-            return false;
-        };
+        let pattern = self.pattern_of_place().unwrap_or_else(|| self.options.pattern.clone());
+        let cursor = self.cursor_name().cloned();
+        let Some(connection) = self.reconnect.connection() else { return false };
+        let reports = &mut self.reports;
         match connection.request(Request::Deletions(Deletions::new(pattern, cursor, reports.place))) {
             Ok(stream) => reports.state = State::Asking(stream),
             Err(_) => self.turns.schedule(now),
         }
         !matches!(reports.state, State::Due)
+    }
+
+    /// The pattern of its pattern cursor, if that differs from its own and has to be asked for the place first.
+    fn pattern_of_place(&self) -> Option<Pattern> {
+        if self.reports.place.is_some() || self.cursor_name().is_none() {
+            return None;
+        }
+        self.options.held_pattern().filter(|held| *held != self.options.pattern)
     }
 
     /// Makes the report of a deletion in the list, if it concerns this receiver.
@@ -305,7 +352,7 @@ impl PatternCore {
             self.report_deleted(name);
             self.forget_channel(name);
         }
-        let Some(reports) = &self.reports else { return };
+        let reports = &self.reports;
         let unread = match reports.gone.get(log) {
             Some(gone) => gone.unread,
             None if *number > reports.only_known_until && self.would_have_read(name, *log) => {
@@ -317,8 +364,9 @@ impl PatternCore {
             let from = first_unread(start, deletion, to, !self.commits.has_sought);
             (from < to).then(|| deletion::gap(name, *log, from, to))
         });
-        let last = deleted(name, *log, deletion.end.is_some());
-        self.set_report(gap.into_iter().chain([last]).collect(), *log, Some(*number));
+        let may_have_lost = unread.is_some() && deletion.end.is_none();
+        let last = (reports.tells_all || may_have_lost).then(|| deleted(name, *log, deletion.end.is_some()));
+        self.set_report(gap.into_iter().chain(last).collect(), *log, Some(*number));
     }
 
     /// Returns true if a log that it has never seen was this receiver's to read.
@@ -336,30 +384,34 @@ impl PatternCore {
     }
 
     fn set_report(&mut self, errors: VecDeque<Error>, log: LogId, place: Option<u64>) {
-        let Some(reports) = &mut self.reports else { return };
+        let reports = &mut self.reports;
         reports.report = Some(Report { errors, log: Some(log), place });
         // Later reports are about channels that were read in this run, whose cursors are not looked at again.
-        if let Some(reported) = reports.incomplete.as_mut().filter(|_| reports.done == 0) {
+        if reports.done == 0
+            && let Some(reported) = &mut reports.incomplete
+        {
             reported.insert(log);
+        }
+        // A merge of all holders may still hold the log's last record back. It asks for the next one only after that.
+        if self.share.is_none() || self.options.merge.is_none() {
+            reports.pass_report();
         }
     }
 
-    /// The next error of the report that is ready.
-    pub(super) fn next_report(&mut self) -> Option<Error> {
-        let error = self.reports.as_mut()?.report.as_mut()?.errors.pop_front()?;
+    /// The next error of the report that is ready. A program that asks for more has got the one before.
+    pub(super) fn next_report(&mut self, now: Instant) -> Option<Error> {
+        while self.reports.pass_report() {
+            self.advance_deletions(now);
+        }
+        let error = self.reports.report.as_mut()?.errors.pop_front()?;
         Some(self.reconnect.name_peer(error))
     }
 
     /// The program has got the report that was given out last. Only now do positions and commits pass it.
     pub(crate) fn confirm_report(&mut self, now: Instant) {
-        let Some(reports) = &mut self.reports else { return };
-        let Some(Report { log, place, .. }) = reports.report.take_if(|it| it.errors.is_empty()) else {
-            return;
-        };
-        log.and_then(|log| reports.gone.remove(&log));
-        reports.place = place.or(reports.place);
-        reports.last_reported = reports.last_reported.max(place.unwrap_or(0));
-        self.advance_deletions(now);
+        if self.reports.pass_report() {
+            self.advance_deletions(now);
+        }
     }
 }
 

@@ -122,13 +122,13 @@ impl Client for PatternCore {
 
 impl PatternCore {
     fn asks_for_deletions(&self, id: StreamId) -> bool {
-        self.reports.as_ref().is_some_and(|reports| reports.is_request(id))
+        self.reports.is_request(id)
     }
 
-    /// For a receiver that reports deletions: looks at the log in a frame before the subscription does. Returns true if it has ended the
+    /// Looks at the log in a frame before the subscription does. Returns true if it has ended the
     /// channel, because the stream has opened a later log, whose records have to wait for the report.
     fn meets_other_log(&mut self, slot: usize, frame: &Frame, now: Instant) -> bool {
-        let Some(active) = self.slots.get_mut(slot).filter(|_| self.reports.is_some()) else { return false };
+        let Some(active) = self.slots.get_mut(slot) else { return false };
         let name = active.name.clone();
         match (frame, self.channels.get_mut(&name)) {
             (Frame::Opened(_, opened), Some(channel)) if channel.log != opened.log => {
@@ -274,7 +274,7 @@ impl PatternCore {
         self.listing.forget_stream();
         self.forget_commit_requests();
         self.hold.forget_request();
-        self.reports.iter_mut().for_each(|reports| reports.forget_request());
+        self.reports.forget_request();
         self.slots.forget_streams();
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Hold {
     /// The place up to which the program has processed the deletions, and the one that the node has confirmed. Both begin at 0.
     processed: u64,
     stored: u64,
-    /// The node is too old for it, or the token lacks the rights.
+    /// The node is too old for it, the token lacks the rights, or no partition is selected.
     is_refused: bool,
 }
 
@@ -46,9 +46,8 @@ impl PatternCore {
         self.options.cursor.as_ref().or(self.trailing_cursor.as_ref())
     }
 
-    /// A receiver of some partitions has none: it would hold the others for ever.
     fn hold_name(&self) -> Option<&CursorName> {
-        self.cursor_name().filter(|_| self.options.partitions.is_none() && !self.hold.is_refused)
+        if self.hold.is_refused { None } else { self.cursor_name() }
     }
 
     /// Stores the pattern cursor on a new connection. A restored node so gets its place back too.
@@ -65,12 +64,15 @@ impl PatternCore {
     pub(super) fn renew_hold(&mut self, now: Instant) {
         self.hold.due = None;
         let Some(cursor) = self.hold_name().filter(|_| !self.hold.is_asking()).cloned() else { return };
-        let place = match (&self.reports, self.hold.processed) {
-            (None, _) => DeletionsPlace::Clear,
-            (Some(_), 0) => DeletionsPlace::Keep,
-            (Some(_), place) => DeletionsPlace::After(place),
+        let Some(pattern) = self.options.held_pattern() else {
+            self.hold.is_refused = true;
+            return;
         };
-        let request = PatternCursor::new(self.options.pattern.clone(), cursor, place);
+        let place = match self.hold.processed {
+            0 => DeletionsPlace::Keep,
+            place => DeletionsPlace::After(place),
+        };
+        let request = PatternCursor::new(pattern, cursor, place);
         let Some(connection) = self.reconnect.ready_connection() else { return };
         match connection.request(Request::PatternCursor(request)) {
             Ok(stream) => self.hold.request = Some((stream, self.hold.processed)),
@@ -80,7 +82,7 @@ impl PatternCore {
 
     /// Returns true if a commit with this place has to move the pattern cursor. Deletions that were not reported cost no sync.
     pub(super) fn moves_place(&self, place: Option<u64>) -> bool {
-        let reported = self.reports.as_ref().map_or(0, |reports| reports.last_reported);
+        let reported = self.reports.last_reported;
         self.hold_name().is_some() && place.is_some_and(|place| place.min(reported) > self.hold.stored)
     }
 

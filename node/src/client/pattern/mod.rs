@@ -49,7 +49,7 @@ use std::task::Waker;
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::Connection;
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, CursorName, Instant, LogId, Pattern, Position, Side, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, LogId, NodeId, Pattern, Position, Side, Start};
 
 use self::channel_table::ChannelTable;
 use self::cursors::CursorCommits;
@@ -105,8 +105,7 @@ pub struct PatternCore {
     commits: CursorCommits,
     trailing_cursor: Option<CursorName>,
     hold: Hold,
-    /// Set if deletions are reported.
-    reports: Option<Box<DeletionReports>>,
+    reports: DeletionReports,
     /// To be given out before anything else.
     pending: VecDeque<Next<Received>>,
     phase: Phase,
@@ -119,6 +118,8 @@ pub struct PatternCore {
 impl PatternCore {
     /// A receiver that connects as `node`. It has no connection yet.
     pub fn new(node: &NodeCore, options: PatternOptions) -> PatternCore {
+        let saved = if options.cursor.is_none() { options.resume.as_ref() } else { None };
+        let reports = DeletionReports::new(saved, NodeId::NONE);
         PatternCore {
             reconnect: Reconnect::new(node, Roles::RECEIVES).giving_up(options.give_up),
             events: Events::new(&options.pattern, Source::Receiver),
@@ -134,7 +135,7 @@ impl PatternCore {
             commits: CursorCommits::default(),
             trailing_cursor: None,
             hold: Hold::default(),
-            reports: None,
+            reports,
             pending: VecDeque::new(),
             phase: Phase::Reading,
             is_settled: false,
@@ -161,7 +162,7 @@ impl PatternCore {
                 }
                 Phase::Over => return Next::Over,
             }
-            if let Some(error) = self.next_report() {
+            if let Some(error) = self.next_report(now) {
                 return Next::Error(error);
             }
             let next = match self.options.merge {
@@ -173,7 +174,7 @@ impl PatternCore {
             }
             self.take_turns(now);
             self.advance_deletions(now);
-            if let Some(error) = self.next_report() {
+            if let Some(error) = self.next_report(now) {
                 return Next::Error(error);
             }
             if self.is_done() {
@@ -217,11 +218,10 @@ impl PatternCore {
             }
             None => own,
         };
-        let reports = self.reports.as_deref();
-        for (name, position) in reports.into_iter().flat_map(DeletionReports::positions) {
+        for (name, position) in self.reports.positions() {
             positions.set(name.clone(), position);
         }
-        positions.set_place(self.place_key(), reports.and_then(DeletionReports::place));
+        positions.set_place(self.place_key(), self.reports.place());
         positions
     }
 
@@ -295,7 +295,7 @@ impl PatternCore {
     fn awaits_round(&self) -> bool {
         let next = self.next_queued().filter(|it| it.is_initial);
         // Also without a channel, the first round gives the positions their place.
-        self.reports.as_ref().is_some_and(|reports| reports.delays(next.map_or(1, |channel| channel.round)))
+        self.reports.delays(next.map_or(1, |channel| channel.round))
     }
 
     /// The next record of the channel whose turn it is.
@@ -343,12 +343,12 @@ impl PatternCore {
             }
             Next::Error(error) => match error.kind() {
                 kind if kind.is_loss() => return Some(Next::Error(error)),
-                // A deleted channel is no error to somebody who reads a pattern.
+                // The list of deletions tells whether records were lost with it.
                 ErrorKind::Deleted | ErrorKind::NoChannel | ErrorKind::OtherLog => {
                     self.end_channel(slot, true, now);
                     // The log may still exist with other records, and only a new list announces it again. A cursor might
                     // be refused again and again.
-                    let rereads = self.reports.is_some() && self.options.cursor.is_none();
+                    let rereads = self.options.cursor.is_none();
                     if error.kind() == ErrorKind::OtherLog && rereads && self.options.follow {
                         self.begin_watching(now);
                     }
@@ -393,7 +393,7 @@ impl PatternCore {
             && self.pending.is_empty()
             && self.commits.search.is_none()
             && !self.hold.is_asking()
-            && self.reports.as_ref().is_none_or(|reports| reports.is_idle())
+            && self.reports.is_idle()
     }
 
     /// Ends once all is given out.

@@ -98,6 +98,17 @@ impl PatternOptions {
         (0..count.get()).filter(is_selected).count()
     }
 
+    /// The pattern of its pattern cursor. A receiver of some partitions has that of its first one: it would hold the others for ever,
+    /// and pass their deletions for their own receivers.
+    pub(super) fn held_pattern(&self) -> Option<Pattern> {
+        let Some(numbers) = &self.partitions else { return Some(self.pattern.clone()) };
+        let first = numbers.iter().min()?;
+        let channels = self.pattern.as_str().split('@').next()?;
+        // No partition can follow `**`.
+        let last_level = if channels.ends_with("**") { "/*" } else { "" };
+        Pattern::new(&format!("{channels}{last_level}@{first}")).ok()
+    }
+
     /// The channel, if the pattern means the partitions of one.
     pub(super) fn partitioned_channel(&self) -> Option<&str> {
         self.pattern.as_str().strip_suffix("@*").filter(|name| !Pattern::is_meant(name))

@@ -10,8 +10,7 @@ use super::shared_map::SharedMap;
 ///
 /// Those of one node have one entry for each name. Those of [all holders](crate::PatternBuilder::all) have one for each log, with its node.
 ///
-/// A receiver that [reports deletions](crate::PatternBuilder::report_deletions) adds its [place](Self::places) in each node's list of
-/// them. Serde keeps it.
+/// A receiver adds its [place](Self::places) in each node's list of deleted channels. Serde keeps it.
 ///
 /// Clones share their memory. So cloning is cheap, and comparing two clones costs about as much as they differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

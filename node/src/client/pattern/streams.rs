@@ -64,8 +64,7 @@ impl PatternCore {
 
     /// Returns true if the deletion of the next channel's predecessor may still have to be reported.
     pub(super) fn awaits_reports(&self) -> bool {
-        let Some(reports) = &self.reports else { return false };
-        self.next_queued().is_some_and(|channel| channel.round > reports.done)
+        self.next_queued().is_some_and(|channel| channel.round > self.reports.done)
     }
 
     /// The channel that gets the next slot.

@@ -188,6 +188,10 @@ impl NodeEnd for ListingNode {
                 connection.reply(id, Reply::Cursors(page));
                 true
             }
+            Ok(Some(Frame::Request(id, Request::Deletions(_) | Request::PatternCursor(_)))) => {
+                connection.stream_error(id, ErrorFrame::new(ErrorCode::UNSUPPORTED, "no"));
+                true
+            }
             Ok(event) => event.is_some(),
             Err(_) => false,
         }
@@ -369,17 +373,23 @@ fn a_channel_recreated_before_it_is_opened_is_read_once() {
             node.behind.insert(names[0].clone(), second);
             node.failures.insert(names[0].clone(), failures);
             let (mut client, mut wire) = (core(pattern("**")), Wire::new());
-            assert_eq!(wire.run(&mut client, &mut node), []);
+            let mut got = wire.run(&mut client, &mut node);
             node.logs.insert(names[0].clone(), second);
             if is_told_meanwhile {
                 node.tell(&names[..1], false);
-                assert_eq!(wire.run(&mut client, &mut node), []);
+                got.extend(wire.run(&mut client, &mut node));
             }
-            turns(3, &mut wire, &mut client, &mut node);
+            for _ in 0..3 {
+                wire.now = wire.now.plus(SLOT_TIME);
+                client.handle_timeout(wire.now);
+                got.extend(wire.run(&mut client, &mut node));
+            }
+            assert_eq!(got, [Got::Error(ErrorKind::Deleted)], "the node cannot tell what the first log had");
             node.tell(&names[..1], false);
             turns(3, &mut wire, &mut client, &mut node);
+            // The stream that has shown the other log is closed unread, since the report comes first.
             let opens = node.starts_of(&names[0]).len();
-            assert_eq!(opens, failures + 1, "{failures} in vain, told meanwhile: {is_told_meanwhile}");
+            assert_eq!(opens, failures + 2, "{failures} in vain, told meanwhile: {is_told_meanwhile}");
             assert_eq!(client.position(&name(&names[0])).unwrap().log, second);
         }
     }
@@ -388,7 +398,7 @@ fn a_channel_recreated_before_it_is_opened_is_read_once() {
         ListingNode { logs: BTreeMap::from([(names[0].clone(), second)]), ..ListingNode::of(&names) };
     node.behind.insert(names[0].clone(), LogId([10; 16]));
     let (mut client, mut wire) = (core(pattern("**")), Wire::new());
-    assert_eq!(wire.run(&mut client, &mut node), []);
+    assert_eq!(wire.run(&mut client, &mut node), [Got::Error(ErrorKind::Deleted)]);
     for log in [LogId([8; 16]), LogId([10; 16])] {
         node.logs.insert(names[0].clone(), log);
         node.tell(&names[..1], false);
@@ -396,7 +406,7 @@ fn a_channel_recreated_before_it_is_opened_is_read_once() {
     }
     node.seal(&names[0]);
     assert_eq!(wire.run(&mut client, &mut node), []);
-    assert_eq!((node.starts_of(&names[0]).len(), client.positions().len()), (1, 2));
+    assert_eq!((node.starts_of(&names[0]).len(), client.positions().len()), (2, 2));
 }
 
 /// NC-PAT-017: it was created after the first list.
@@ -405,14 +415,14 @@ fn a_channel_recreated_before_it_is_opened_is_read_from_its_first_record() {
     for (start, expected) in [
         (Start::Latest, &[Start::Latest, Start::ZERO][..]),
         (Start::Last(3), &[Start::Last(3), Start::ZERO]),
-        (Start::Offset(Offset(7)), &[Start::Offset(Offset(7))]),
-        (Start::Earliest, &[Start::Earliest]),
+        (Start::Offset(Offset(7)), &[Start::Offset(Offset(7)); 2]),
+        (Start::Earliest, &[Start::Earliest, Start::ZERO]),
     ] {
         let names = numbered(2);
         let mut node = ListingNode::of(&names);
         node.behind.insert(names[0].clone(), LogId([9; 16]));
         let mut client = core(PatternOptions { start, ..pattern("**") });
-        assert_eq!(Wire::new().run(&mut client, &mut node), []);
+        assert_eq!(Wire::new().run(&mut client, &mut node), [Got::Error(ErrorKind::Deleted)]);
         assert_eq!(node.starts_of(&names[0]), expected, "{start:?}");
         assert_eq!(node.starts_of(&names[1]), [start], "that which was told");
         assert_eq!(client.position(&name(&names[0])).unwrap().log, LogId([9; 16]));

@@ -87,7 +87,7 @@ fn matching_channels_join_and_leave() {
     let got = wire.run(&mut client, &mut served);
     assert_eq!(by_channel(&got), each(&[("logs/c", 0..2)]), "it joins in, without being asked for");
     served.node.core.delete(&name("logs/a")).unwrap();
-    assert_eq!(wire.run(&mut client, &mut served), [], "what is deleted leaves without an error");
+    assert_eq!(wire.run(&mut client, &mut served), [], "it was read to its end");
     served.node.core.seal(&name("logs/b")).unwrap();
     assert_eq!(wire.run(&mut client, &mut served), []);
     assert_eq!(events(&mut client), ["+logs/c", "xlogs/a", "-logs/b"]);
@@ -317,8 +317,10 @@ fn a_receiver_resumes_from_the_positions_of_another() {
     let mut client = core(options);
     assert_eq!(client.positions(), kept, "before anything is heard, they are what they were");
     assert!(kept.iter().all(|(name, at)| client.position(name) == Some(*at)));
-    let rest = Wire::new().run(&mut client, &mut served);
+    let mut rest = Wire::new().run(&mut client, &mut served);
+    let gaps = rest.extract_if(.., |got| matches!(got, Got::Error(ErrorKind::Gap { .. }))).count();
     let (first, rest) = (by_channel(&first), by_channel(&rest));
+    assert_eq!(gaps, usize::from(first.get("logs/gone").map_or(0, Vec::len) < 2), "its unread records");
     for channel in ["logs/a", "logs/b"] {
         let part = |parts: &BTreeMap<String, Vec<u64>>| parts.get(channel).cloned().unwrap_or_default();
         assert_eq!([part(&first), part(&rest)].concat(), [0, 1, 2, 3, 4], "{channel}");

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netchan_proto::{ChannelName, Instant, LogId, Record};
 
-use super::excuses::{Excuse, File, RECOVERY, Route, before_recovery, first_excuse};
+use super::excuses::{Excuse, File, RECOVERY, Route, first_excuse};
 use super::logs::{History, Place};
 use super::{Cause, Ledger};
 use crate::life::SECOND;
-use crate::life::families::Family;
 use crate::life::plan::{Fault, Flow, HUB, Program};
 use crate::runtime::{Machine, note, now};
 
@@ -272,24 +271,7 @@ impl Ledger {
         let (reading, machine) = (self.plan.readings[&flow], log.family.machine());
         let Some((gone, _)) = log.gone else { return false };
         let is_told = match flow {
-            // Without a cursor, a push knows only of deletions during its run.
-            Flow::Push if !reading.has_cursor => {
-                let route = Route { from: Program::Device, to: HUB };
-                let is_interruption = |cause: &Cause| {
-                    cause.is_absence_on(machine)
-                        || route.is_interrupted_by(cause)
-                        || route.is_slowed_by(cause)
-                };
-                // The report waits for the copies of earlier deletions, and so for a hub that is full.
-                let is_full =
-                    |copy: &History| copy.family == Family::Copies && copy.may_have_refused_since(gone);
-                let has_waited_in_vain = self.readers[&flow].visited > gone && self.logs.iter().any(is_full);
-                reading.follows
-                    && !has_waited_in_vain
-                    && !self.happened(before_recovery(log.created), gone.plus(RECOVERY), is_interruption)
-            }
-            Flow::Push => true,
-            Flow::Parts | Flow::Rooms | Flow::Hosts => reading.reports_deletions,
+            _ if flow.has_pattern() => true,
             // The receiver of one channel waits for a missing one, and has its position refused by the next (docs/receiving.md).
             // The oldest cursors of deleted channels are dropped (docs/limits.md).
             _ => {

@@ -24,6 +24,11 @@ impl Ledger {
         let (what, is_true) = match error.kind() {
             ErrorKind::Gap { from, to, why } => {
                 let what = if why == GapReason::Damaged { "gaps of damaged records" } else { "gaps" };
+                // For a reader that has not asked for all deletions, the gap is the whole report.
+                let has_asked = flow == Flow::Push || self.plan.readings[&flow].reports_deletions;
+                if error.why() == Some(ErrorCause::ChannelDeleted) && !has_asked {
+                    self.note_deletion(flow, &logs);
+                }
                 (what, self.note_gap(flow, &logs, from.0..to.0, why))
             }
             ErrorKind::Truncated { end, .. } => {

@@ -6,7 +6,7 @@ use std::{env, future, io, process, thread};
 
 use netchan_conform::Peer;
 use netchan_node::Node;
-use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Record, Start, TlsMode};
+use netchan_node::api::prelude::{Error, ErrorCause, ErrorKind, NewRecord, Offset, Record, Start, TlsMode};
 use netchan_smol::Smol;
 use netchan_std::Std;
 use netchan_suite::TestRuntime;
@@ -165,6 +165,8 @@ fn watch<Rt: TestRuntime>(
                 }
             }
             Ok(None) => return Ok(()),
+            // The kit keeps no list of deletions, and has no line for a gap whose offsets are unknown.
+            Err(error) if error.why() == Some(ErrorCause::UnknownEnd) => {}
             Err(error) => {
                 // Only the text of an error names its channel.
                 let text = error.to_string();
