@@ -222,7 +222,9 @@ fn a_push_continues_after_a_note_of_an_epoch_that_a_restore_has_undone() {
 
         let node = builder().data_dir(DATA_DIR).start().await.unwrap();
         fill(&node, "logs/a", 2..5).await;
-        assert_eq!(node.push("logs/*", at_hub("h/")).follow(false).run().await.unwrap(), 3);
+        let told = node.push("logs/*", at_hub("h/")).follow(false).run().await.unwrap_err();
+        assert!(matches!(told.kind(), ErrorKind::Truncated { .. }), "{told}");
+        assert_eq!(node.info(at_hub("h/logs/a")).await.unwrap().records(), 5);
     });
 }
 

@@ -149,16 +149,18 @@ fn each_record_comes_once_through_cuts_pauses_deletions_and_new_receivers() {
         let mut run = Run::new(&node, with_cursor());
         let mut received = run.take();
         for round in 0..60 {
+            let mut deleted = None;
             for change in 0..rng.usize(..6) {
                 let channel = format!("logs/{}", rng.usize(CHANNELS - 6..CHANNELS + 4));
                 // A deletion comes first, since records just before it may or may not arrive.
                 if change == 0 && node.core.delete(&name(&channel)).is_ok() {
-                    received.remove(&channel);
+                    deleted = received.remove(&channel);
                 } else {
                     fill(&node, &channel, rng.u64(1..4));
                 }
             }
             run.wire.step = rng.usize(40..4000);
+            let mut may_repeat = None;
             match rng.u8(..10) {
                 0 => run.wire.to_client = rng.usize(1..600),
                 1 => run.wire.to_peer = rng.usize(1..200),
@@ -168,10 +170,15 @@ fn each_record_comes_once_through_cuts_pauses_deletions_and_new_receivers() {
                 6 => {
                     run.commit().unwrap();
                     run = Run::new(&node, with_cursor());
+                    may_repeat = deleted;
                 }
                 _ => {}
             }
-            run.take()
+            let mut got = run.wire.run(&mut run.client, &mut run.served);
+            // A commit leaves out a deleted channel, so the next receiver gets the records since the one before as a gap.
+            let end = may_repeat.map(|offsets| offsets.len() as u64);
+            got.retain(|got| !matches!(got, Got::Error(ErrorKind::Gap { to, .. }) if Some(to.0) == end));
+            by_channel(&got)
                 .into_iter()
                 .for_each(|(channel, offsets)| received.entry(channel).or_default().extend(offsets));
             for info in node.store.list(None, "", usize::MAX) {
