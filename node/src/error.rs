@@ -338,7 +338,7 @@ impl Error {
         };
         let mut error = Error::new(kind, what).of(about).with_cause(ErrorCause::of_code(code, text));
         error.0.retryable |= code.is_retryable();
-        error
+        error.with_unreadable_in(text)
     }
 
     /// The refusal of a sender whose `channel` lacks a protection, for a program that has found that out itself.

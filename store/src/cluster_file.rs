@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-/// Bytes of a file that are read.
-const MAX_LEN: u64 = 64 << 10;
+/// Bytes of a file that are read. That is enough for a line about each node of the largest cluster.
+const MAX_LEN: u64 = 4 << 20;
 
 /// A file about the cluster in a data directory. A node works without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

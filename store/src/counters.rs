@@ -127,7 +127,7 @@ mod tests {
                 store.run_commits(Timestamp(0));
             }
         }
-        let bytes = store.list(None, "", 9).iter().map(|info| info.bytes).sum();
+        let bytes = store.list(None, "", 9).unwrap().iter().map(|info| info.bytes).sum();
         assert_eq!(sizes(&store), [2, 2, bytes]);
         store.close();
         drop(store);

@@ -14,7 +14,7 @@ Examples:
 /// List the nodes of the cluster
 ///
 /// `netchan serve --join ADDR` forms a cluster, in which channels are found by their names; it keeps no copies of
-/// them. Commands on its machines need no --join. A node that failed or left is listed for a day.
+/// them. Commands on its machines need no --join. A node that failed or left is listed until some time after it has retired.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = MEMBERS_HELP)]
 pub(crate) struct Members {

@@ -25,7 +25,7 @@ pub(crate) struct Retire {
     pub(crate) pattern: Option<String>,
     /// The --cursor of a collector, or the --group of workers; can be repeated
     ///
-    /// For one that reads only some of the channels, write CURSOR=PATTERN.
+    /// For one that reads only some of the channels, write CURSOR=PATTERN. Other cursors of these channels are waited for too.
     #[arg(long = "cursor", value_name = "CURSOR", value_parser = collector)]
     pub(crate) cursors: Vec<String>,
     /// Give up after this time, with exit code 1

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use netchan::{Error, ErrorKind, Event, NewRecord, Node, Record, Sender, Target};
 use netchan_formats::Split;
 use netchan_proto::limits::MAX_PAYLOAD;
+use netchan_store::ClusterFile;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -35,15 +36,16 @@ const NO_WORKER: Duration = Duration::from_secs(2);
 /// The pause before a holder that has not answered is asked again.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Finds the channel of the group's workers. Waits for a holder that does not answer, as long as `--wait` or `--timeout` says.
-async fn locate(node: &Node, target: &Target, args: &args::Call, status: Status) -> Result<Found> {
+/// Opens the sender of the jobs, and returns true with it if the target stays without an address. Waits for a member that may have the
+/// channel and does not answer, as long as `--wait` or `--timeout` says.
+async fn open(node: &Node, target: &Target, args: &args::Call, status: Status) -> Result<(Sender, bool)> {
     let mut unreachable = ConnectTimeout::new(&args.target, args.wait.or(args.timeout), false, true);
     loop {
-        match members::locate(node, &target.name, Some(&args.group), status).await {
-            Err(why) if why.is_retryable() => {
+        match try_to_open(node, target.clone(), args, status).await? {
+            Attempt::Opened { sender, is_local } => return Ok((sender, is_local)),
+            Attempt::Unanswered(why) => {
                 unreachable.see(&Event::Lost { why, retry_in: LOOK_PAUSE }, Instant::now())
             }
-            found => return Ok(found?),
         }
         tokio::select! {
             error = unreachable.expired(status) => return Err(error),
@@ -52,11 +54,42 @@ async fn locate(node: &Node, target: &Target, args: &args::Call, status: Status)
     }
 }
 
+enum Attempt {
+    Opened {
+        sender: Sender,
+        is_local: bool,
+    },
+    /// A member that may have the channel has not answered.
+    Unanswered(Error),
+}
+
+async fn try_to_open(node: &Node, mut target: Target, args: &args::Call, status: Status) -> Result<Attempt> {
+    let mut is_in_cluster = target.remote.is_none();
+    if is_in_cluster {
+        match members::locate(node, &target.name, Some(&args.group), status).await {
+            Ok(Found::At(remote)) => target.remote = Some(remote),
+            Ok(Found::Here) => {}
+            Ok(Found::NoCluster(error)) if args.cluster.is_given() => return Err(error),
+            // This machine's member may only be down.
+            Ok(Found::NoCluster(_)) => is_in_cluster = ClusterFile::Members.exists(&args.home.data_dir()?),
+            Err(why) if why.is_retryable() => return Ok(Attempt::Unanswered(why)),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let sender = node.sender(target.to_string());
+    let sender = if is_in_cluster { sender.in_cluster() } else { sender };
+    let sender = if args.whole || args.cutting.delimiter.is_some() { sender.encoded() } else { sender };
+    match sender.open().await {
+        Err(why) if is_in_cluster && why.kind() == ErrorKind::Unreachable => Ok(Attempt::Unanswered(why)),
+        sender => Ok(Attempt::Opened { sender: sender?, is_local: target.remote.is_none() }),
+    }
+}
+
 pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     if was_closed(io::stdout()) {
         bail!("stdout is closed, so that results would be lost: redirect it to a file or a pipe");
     }
-    let mut target: Target = args.target.parse()?;
+    let target: Target = args.target.parse()?;
     let sources = files::sources(&files::inputs(&args.files, &[files::stdout()], status)?)?;
     let mut stop = Stop::listen()?;
     let node = match target.remote {
@@ -64,27 +97,10 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
         None => args.home.here_or_in(&args.cluster)?,
     };
     let node = open_nodes::start(node).await?;
-    let mut is_in_cluster = false;
-    if target.remote.is_none() {
-        let found = tokio::select! {
-            found = locate(&node, &target, &args, status) => found?,
-            exit = stop.wait() => return Ok(exit),
-        };
-        is_in_cluster = !matches!(found, Found::NoCluster(_));
-        target.remote = match found {
-            Found::At(remote) => Some(remote),
-            Found::NoCluster(error) if args.cluster.is_given() => return Err(error),
-            Found::Here | Found::NoCluster(_) => None,
-        };
-    }
-    let sender = node.sender(target.to_string());
-    let sender = if is_in_cluster { sender.in_cluster() } else { sender };
-    let sender = if args.whole || args.cutting.delimiter.is_some() { sender.encoded() } else { sender };
-    let sender = tokio::select! {
-        sender = sender.open() => sender?,
+    let (sender, is_local) = tokio::select! {
+        opened = open(&node, &target, &args, status) => opened?,
         exit = stop.wait() => return Ok(exit),
     };
-    let is_local = target.remote.is_none();
     let unreachable = ConnectTimeout::new(&args.target, args.wait, false, true).local(is_local);
     let calling = async {
         let info = sender.info(); // the channel exists from now on

@@ -34,14 +34,14 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
     let (remote, names) = parse_names(&args.place)?;
     members::mention_local_only(&args.cluster, &args.place, status);
     let missing = if remote.is_some() { None } else { existing::missing_dir(&args.home)? };
-    let channels = if let Some(dir) = missing {
+    let entries = if let Some(dir) = missing {
         status.say(format_args!("there is no data directory {}", dir.display()));
         Vec::new()
     } else {
         let builder = if remote.is_some() { args.home.away()? } else { args.home.here(true)? };
         let node = open_nodes::start(builder).await?;
-        let channels = node.channels(&args.place).await?;
-        if channels.is_empty()
+        let entries = node.channel_entries(&args.place).await?;
+        if entries.is_empty()
             && remote.is_none()
             && !args.cluster.is_given()
             && status.is_verbose()
@@ -49,9 +49,9 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
         {
             status.say(format_args!("this machine has no such channel; {advice}"));
         }
-        channels
+        entries
     };
-    if channels.is_empty() {
+    if entries.is_empty() {
         match names {
             // Like a folder or a shell's pattern, these may be empty.
             Names::Pattern(pattern) => status.say(format_args!("no channel matches {pattern}")),
@@ -66,12 +66,26 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
             ),
         }
     }
+    let (channels, unreadable) = readable(entries, status);
     let lines = if args.json {
         channels.iter().map(|info| json(info).to_string()).collect()
     } else {
         channel_table(&named(channels))
     };
-    print(&lines)
+    let exit = print(&lines)?;
+    if unreadable > 0 {
+        bail!("the list lacks {} that cannot be opened", counted(unreadable as u64, "channel"));
+    }
+    Ok(exit)
+}
+
+/// Warns of each channel that cannot be opened. Returns the others, and the number of warnings.
+fn readable(entries: Vec<Result<LogInfo, Error>>, status: Status) -> (Vec<LogInfo>, usize) {
+    let all = entries.len();
+    let warned = entries.into_iter().map(|entry| entry.map_err(|error| status.warn(error)));
+    let channels: Vec<_> = warned.flatten().collect();
+    let unreadable = all - channels.len();
+    (channels, unreadable)
 }
 
 /// Lists the channels of all members, each with the address of its node.
@@ -98,15 +112,23 @@ pub(super) async fn of_cluster(
     if members.len() == 1 {
         status.tell("only the channels of one node: it knows no other member, or has reached no address of its --join yet");
     }
-    for gone in members::gone(&members) {
-        status.tell(format_args!("without the channels of {gone}"));
+    let down = members.iter().filter(|member| !member.state.is_running()).cloned().collect();
+    for missing in node.still_missing(down).await? {
+        failed = true;
+        status.warn(format_args!("without the channels of {}", members::label(&missing)));
     }
     let running = members.iter().filter(|member| member.state.is_running());
     for (member, address) in running.filter_map(|member| Some((member, members::address(member)?))) {
-        match node.channels(format!("{address}/{names}")).await {
-            Ok(channels) => rows.extend(
-                channels.into_iter().map(|info| (member.clone(), format!("{address}/{}", info.name), info)),
-            ),
+        match node.channel_entries(format!("{address}/{names}")).await {
+            Ok(entries) => {
+                let (channels, unreadable) = readable(entries, status);
+                failed |= unreadable > 0;
+                rows.extend(
+                    channels
+                        .into_iter()
+                        .map(|info| (member.clone(), format!("{address}/{}", info.name), info)),
+                );
+            }
             // It has no data directory, and need not listen.
             Err(_) if member.node.is_temporary() => {}
             Err(error) => {
@@ -118,7 +140,14 @@ pub(super) async fn of_cluster(
     if rows.is_empty() && !failed && !names.is_empty() {
         bail!("no node of the cluster has a channel whose name begins with {names} or matches it");
     }
-    Ok((rows, if failed { Err(anyhow!("some nodes did not answer")) } else { Ok(Exit::Done) }))
+    Ok((
+        rows,
+        if failed {
+            Err(anyhow!("the list is incomplete: some nodes did not answer, or cannot open a channel"))
+        } else {
+            Ok(Exit::Done)
+        },
+    ))
 }
 
 /// Adds where the channel is.

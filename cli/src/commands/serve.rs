@@ -246,7 +246,7 @@ fn port_owner(address: &str) -> Option<Program> {
 
 /// Names a channel that keeps everything: one from before the limits has none of them.
 async fn mention_unlimited(node: Node, status: Status) {
-    for info in node.channels("**").await.unwrap_or_default().iter().take(MAX_CHECKED) {
+    for info in node.channel_entries("**").await.unwrap_or_default().iter().flatten().take(MAX_CHECKED) {
         let Ok(described) = node.settings(info.name.as_str()).await else { continue };
         if retention(&described.settings) == Retention::default() {
             return status.tell(format_args!(

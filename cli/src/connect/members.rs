@@ -105,7 +105,7 @@ pub(crate) fn gone(members: &[MemberInfo]) -> Vec<String> {
     gone.map(label).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-fn label(member: &MemberInfo) -> String {
+pub(crate) fn label(member: &MemberInfo) -> String {
     let address = address(member).map(|address| format!("{address}, ")).unwrap_or_default();
     format!("{} ({address}{})", member.name, state(member.state))
 }

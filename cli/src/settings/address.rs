@@ -76,7 +76,7 @@ async fn has_channels(home: &Home, prefix: &str) -> Result<bool> {
         return Ok(false);
     }
     let node = open_nodes::start(home.here(true)?).await?;
-    let channels = node.channels(format!("./{prefix}")).await;
+    let channels = node.channel_entries(format!("./{prefix}")).await;
     node.shutdown(SHUTDOWN).await?;
     Ok(!channels?.is_empty())
 }

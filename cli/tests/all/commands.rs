@@ -40,7 +40,7 @@ fn each_command_works() {
         ("cursor ls orders", "reader"),
         ("seal orders", ""),
         ("work orders -- tr 7 9", ""),
-        ("recv orders.results --from earliest", r#"{"id":9}"#),
+        ("recv orders.results --from earliest --cursor reader", r#"{"id":9}"#),
         ("create jobs", ""),
         ("call jobs", r#"{"id":8}"#),
         ("load orders shop.db --key-field id", "1 new"),

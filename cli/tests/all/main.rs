@@ -5,6 +5,7 @@ mod addresses;
 mod commands;
 mod damage;
 mod end_to_end;
+mod incomplete;
 mod no_data_directory;
 mod output_file;
 mod program;

@@ -193,11 +193,31 @@ impl<Rt: Runtime> Node<Rt> {
     /// a [`Pattern`](netchan_proto::Pattern) that must match the whole name.
     ///
     /// # Errors
-    /// Fails if `place` is invalid or its node cannot be reached.
+    /// Fails if `place` is invalid, if its node cannot be reached, or if one of these channels cannot be opened.
+    /// [`channel_entries`](Self::channel_entries) lists the others then.
     ///
     /// # Cancel safety
     /// Cancel safe.
     pub fn channels(&self, place: impl AsRef<str>) -> Rt::Output<Result<Vec<LogInfo>, Error>> {
+        let (runtime, selected) = (Arc::clone(&self.0), parse_names(place.as_ref()));
+        Rt::try_run(async move {
+            let (remote, names) = selected?;
+            runtime.channels(names, remote).await?.into_iter().collect()
+        })
+    }
+
+    /// Like [`channels`](Self::channels), with an error in the place of each channel that cannot be opened. [`Error::channel`] returns
+    /// its name.
+    ///
+    /// # Errors
+    /// Fails if `place` is invalid or its node cannot be reached.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn channel_entries(
+        &self,
+        place: impl AsRef<str>,
+    ) -> Rt::Output<Result<Vec<Result<LogInfo, Error>>, Error>> {
         let (runtime, selected) = (Arc::clone(&self.0), parse_names(place.as_ref()));
         Rt::try_run(async move {
             let (remote, names) = selected?;
@@ -538,7 +558,7 @@ impl<Rt: Runtime> Node<Rt> {
         Members::new(&self.0)
     }
 
-    /// Lists the nodes of a cluster, ordered by id, with those that failed or left lately. `""` means the cluster of this node or
+    /// Lists the nodes of a cluster, ordered by id, with those that have failed or left. `""` means the cluster of this node or
     /// of this machine's, or else of those that it [finds channels through](crate::NodeBuilder::find_through); `HOST:PORT` asks
     /// another node. With `NAME` or `HOST:PORT/NAME`, only members that have this channel. The node asks them, so a first call may
     /// find none; once one is found, the call waits up to 300 ms for the answers of the others, and longer if the node that it asks is far away.

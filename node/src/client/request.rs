@@ -14,7 +14,7 @@ use netchan_proto::{ErrorCode, Instant, LogInfo, Side};
 
 use crate::client::reconnect::{Client, Loss, Reconnect};
 use crate::core::node::NodeCore;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 use crate::target::Names;
 
@@ -36,6 +36,8 @@ pub struct PendingRequest {
     replies: Vec<Reply>,
     /// Receivers or members in `replies`.
     items: usize,
+    /// The channels that a list has gone past. `None` if such a channel ends the request.
+    unreadable: Option<Vec<Error>>,
     outcome: Option<Result<Vec<Reply>, Error>>,
     retry_until: Instant,
     /// It was given time to try other tokens.
@@ -54,6 +56,7 @@ impl PendingRequest {
             stream: None,
             replies: Vec::new(),
             items: 0,
+            unreadable: None,
             outcome: None,
             retry_until: Instant(0),
             has_renewed: false,
@@ -71,6 +74,29 @@ impl PendingRequest {
     /// Sends these too, over the same connection, each when the one before has succeeded.
     pub(crate) fn followed_by(self, requests: impl Iterator<Item = Request>) -> PendingRequest {
         PendingRequest { following: requests.collect(), ..self }
+    }
+
+    /// Has a list go on after each channel that cannot be opened.
+    pub(crate) fn past_unreadable(self) -> PendingRequest {
+        PendingRequest { unreadable: Some(Vec::new()), ..self }
+    }
+
+    /// The errors of those channels.
+    pub(crate) fn take_unreadable(&mut self) -> Vec<Error> {
+        self.unreadable.take().unwrap_or_default()
+    }
+
+    /// Returns true if the list goes on after this refusal. It must move forward, or a faulty node could keep it going for ever.
+    fn pass_unreadable(&mut self, error: &Error) -> bool {
+        let (Request::List(list), Some(unreadable)) = (&mut self.request, &mut self.unreadable) else {
+            return false;
+        };
+        if error.why() != Some(ErrorCause::Unreadable) || error.channel() <= list.after.as_ref() {
+            return false;
+        }
+        list.after = error.channel().cloned();
+        unreadable.push(error.clone());
+        true
     }
 
     /// The replies, once: one, or a page each.
@@ -137,6 +163,9 @@ impl Client for PendingRequest {
             }
             Event::StreamError(id, error) if self.stream == Some(id) => {
                 let told = Error::refusal(error.code, error.at, &error.text, self.about());
+                if self.pass_unreadable(&told) {
+                    return self.send();
+                }
                 // A node that is stopping has not carried it out.
                 if error.code == ErrorCode::GOING_AWAY {
                     self.stream = None;

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use netchan_proto::limits::{MAX_ANSWERS, MAX_LISTED_MEMBERS};
 use netchan_proto::members::{
-    Event, Members, MessageId, Routes, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
+    Event, KnownNode, Members, MessageId, Routes, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
 };
 use netchan_proto::wire::{ListMembers, MemberInfo, MemberState, MembersReply};
 use netchan_proto::{ChannelName, Instant, NodeId, Timestamp};
@@ -278,7 +278,10 @@ impl Cluster {
                 MemberInfo { node: member.node, state, is_carried, since: since(at), name, addresses },
             ))
         });
-        let all: BTreeMap<NodeId, MemberInfo> = me.into_iter().chain(others).collect();
+        let mut all: BTreeMap<NodeId, MemberInfo> = me.into_iter().chain(others).collect();
+        if holders.is_none() {
+            all.extend(members.absent().map(|(known, at)| (known.node, failed(known.clone(), since(at)))));
+        }
         let mut after = all.into_iter().filter(|(node, _)| *node > asked.after).map(|(_, info)| info);
         let members = after.by_ref().take(MAX_LISTED_MEMBERS).collect();
         let more = after.next().is_some();
@@ -386,6 +389,11 @@ impl State {
         let waiting = if has_changed { std::mem::take(&mut self.waiting) } else { Vec::new() };
         waiting.into_iter().chain(self.answering.take_if(|_| is_asked)).collect()
     }
+}
+
+/// A known node as a list shows it while nothing is heard of it.
+pub(crate) fn failed(KnownNode { node, address, name }: KnownNode, since: Timestamp) -> MemberInfo {
+    MemberInfo { node, state: MemberState::Failed, is_carried: false, since, name, addresses: vec![address] }
 }
 
 fn log(event: &Event) {

@@ -524,15 +524,30 @@ impl NodeCore {
     /// The channels that `names` selects and whose names come after `after`, in the order of names, at most `limit`. Blocks.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a node without a store.
+    /// [`ErrorKind::Config`] for a node without a store; that of the first channel that cannot be opened.
     pub fn list(
         &self,
         after: Option<&ChannelName>,
         names: &Names,
         limit: usize,
     ) -> Result<Vec<LogInfo>, Error> {
-        let store = self.store().ok_or_else(no_store)?;
-        Ok(store.list_where(after, limit, names.test()))
+        self.entries(after, limit, names.test())?.into_iter().collect()
+    }
+
+    /// As [`list`](Self::list), with an error in the place of each channel that cannot be opened.
+    pub(crate) fn entries(
+        &self,
+        after: Option<&ChannelName>,
+        limit: usize,
+        matches: impl Fn(&ChannelName) -> bool,
+    ) -> Result<Vec<Result<LogInfo, Error>>, Error> {
+        let listed = self.store().ok_or_else(no_store)?.list_where(after, limit, matches);
+        let entries = listed.into_iter().map(|(name, info)| match info.map_err(Error::from) {
+            // That is no fault of this channel.
+            Err(error) if error.kind() == ErrorKind::Closed => Err(error),
+            info => Ok(info.map_err(|error| error.of_unreadable(&name))),
+        });
+        entries.collect()
     }
 
     /// The offsets, size and state of one channel. Blocks.

@@ -12,7 +12,7 @@ use crate::client::locate::{Peer, Reached};
 use crate::client::request::{MAX_READERS, PendingRequest, about, listed_channels, next_page, only_reads};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 use crate::machine::Machine;
 use crate::sync::Mutex;
 use crate::target::{Names, Remote, host_without_port, missing_port};
@@ -39,13 +39,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         {
             return replies.map_err(|error| error.with_channel(request.channel()));
         }
+        let connector = self.target_connector(remote.clone())?;
+        let request = self.pending(request, remote.as_ref());
+        drive(self, request, connector, PendingRequest::take_replies).await
+    }
+
+    fn pending(&self, request: Request, remote: Option<&Remote>) -> PendingRequest {
         // The owner of the data directory may be changing.
         let waits = remote.is_none() && !self.settings.guest;
         let patience = if waits { OWNER_TIMEOUT } else { Duration::ZERO };
-        let to = remote.as_ref().map_or_else(|| "this machine".into(), Remote::to_string);
-        let connector = self.target_connector(remote)?;
-        let request = PendingRequest::new(&self.node(), request, to).wait_until(self.now().plus(patience));
-        drive(self, request, connector, PendingRequest::take_replies).await
+        let to = remote.map_or_else(|| "this machine".into(), Remote::to_string);
+        PendingRequest::new(&self.node(), request, to).wait_until(self.now().plus(patience))
     }
 
     /// Uses the connection of this node's senders to `remote`. `None` if there is none that can take the request.
@@ -145,19 +149,37 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         .await
     }
 
-    /// The channels of `remote`, or of this machine, that `names` selects, in order of their names.
+    /// The channels of `remote`, or of this machine, that `names` selects, in order of their names. One that cannot be opened is an error
+    /// in its place.
     pub(crate) async fn channels(
         self: Arc<Self>,
         names: Names,
         remote: Option<Remote>,
-    ) -> Result<Vec<LogInfo>, Error> {
+    ) -> Result<Vec<Result<LogInfo, Error>>, Error> {
         let _kept = remote.is_none().then(|| self.directory.keep());
         if remote.is_none() && self.serves_channels().await? {
             let node = self.node();
-            return Rt::spawn_blocking(move || node.list(None, &names, usize::MAX)).await?;
+            return Rt::spawn_blocking(move || node.entries(None, usize::MAX, names.test())).await?;
         }
         let request = Request::List(List { after: None, prefix: names.prefix() });
-        Ok(listed_channels(self.request(request, remote).await?, &names))
+        let (pages, mut unreadable) = match Arc::clone(&self).request(request.clone(), remote.clone()).await {
+            Err(error) if error.why() == Some(ErrorCause::Unreadable) => {
+                let connector = self.target_connector(remote.clone())?;
+                let request = self.pending(request, remote.as_ref()).past_unreadable();
+                let (pages, unreadable) = drive(Arc::clone(&self), request, connector, |request| {
+                    Some((request.take_replies()?, request.take_unreadable()))
+                })
+                .await;
+                (pages?, unreadable)
+            }
+            pages => (pages?, Vec::new()),
+        };
+        let matches = names.test();
+        unreadable.retain(|error| error.channel().is_some_and(&matches));
+        let readable = listed_channels(pages, &names).into_iter().map(Ok);
+        let mut entries: Vec<_> = readable.chain(unreadable.into_iter().map(Err)).collect();
+        entries.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
+        Ok(entries)
     }
 
     /// Refuses an address without its port, which would name a new channel of this machine; see
@@ -183,4 +205,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.close_caller_at_shutdown(queue);
         self.spawn(drive(Arc::clone(self), client, connector, |client| client.is_over().then_some(())));
     }
+}
+
+fn name_of(entry: &Result<LogInfo, Error>) -> Option<&ChannelName> {
+    entry.as_ref().map_or_else(Error::channel, |info| Some(&info.name))
 }

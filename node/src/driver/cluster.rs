@@ -156,6 +156,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             members.advertise(now(), &joining.advertised).map_err(invalid)?;
         }
         members.set_tokens(tokens.main.as_ref(), tokens.with_all_rights());
+        let remembers = node.store().is_some() || self.local_addr().is_some();
+        // This comes before any list, which would otherwise lack the members that are down.
+        if remembers && let Some(dir) = &self.settings.data_dir {
+            remembered::recall(&mut members, now(), dir, &joining.seeds);
+        }
         let cluster = Cluster::new(members, self.local_addr().is_some(), Box::new(now));
         before.iter().for_each(|before| cluster.take_over(before));
         node.set_cluster(cluster.clone());
@@ -168,11 +173,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             cluster.clone(),
             self.runtime().timer(),
         ));
+        self.spawn_until_shutdown(remembered::forget_retired(Arc::downgrade(self), cluster.clone()));
         let Some(dir) = &self.settings.data_dir else { return Ok(()) };
         if node.store().is_some() {
             self.spawn_until_shutdown(remembered::report_clones::<Rt>(cluster.clone(), dir.clone()));
         }
-        if node.store().is_some() || self.local_addr().is_some() {
+        if remembers {
             let (seeds, timer) = (joining.seeds.clone(), self.runtime().timer());
             self.spawn_until_shutdown(remembered::remember_members::<Rt>(
                 cluster.clone(),

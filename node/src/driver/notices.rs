@@ -8,9 +8,12 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::retirement::{self, Notice, Retirements};
+use netchan_proto::wire::MemberInfo;
 use netchan_proto::{AsRecord, Durability, NodeId, Position, ProducerId, Start};
 
 use crate::client::GiveUp;
+use crate::client::chosen_log::ChosenLog;
+use crate::client::locate::{ByName, Locate, Locator, Peer};
 use crate::client::publisher::{PublisherOptions, PublisherStream};
 use crate::client::receiver::{Next, ReceiverCore, ReceiverOptions};
 use crate::driver::client_driver::ClientDriver;
@@ -80,6 +83,42 @@ impl Notices {
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
+    /// The notices of this machine, and of the members that can be asked now.
+    pub(super) async fn retirements(self: &Arc<Self>) -> Arc<Retirements> {
+        let channel = retirement::channel();
+        // A first list would lack the members that have not answered yet, and this search waits for them.
+        let locator = Locator::new(ByName::new(channel.clone()), &ChosenLog::default());
+        let mut locate = Locate::new(None, &locator);
+        let _ = self.search(move |cx| locate.poll(cx, &locator)).await;
+        let keepers = self.list_members(None, Some(&channel)).await.unwrap_or_default();
+        let mut keepers: Vec<_> = keepers.into_iter().map(|it| (it.node, Peer::at(it.addresses))).collect();
+        if keepers.is_empty() && self.has_storage() {
+            keepers.push((NodeId::NONE, Peer::Here));
+        }
+        let mut notices = Notices::default();
+        for (keeper, peer) in keepers {
+            let Ok(connector) = self.connector_to(peer) else { continue };
+            notices.read(self, keeper, connector).await;
+        }
+        notices.known
+    }
+
+    /// Of members that cannot be asked, those that may have channels: they have not retired, and are not this machine's node.
+    pub(crate) async fn still_missing(self: &Arc<Self>, mut members: Vec<MemberInfo>) -> Vec<MemberInfo> {
+        members.retain(|member| !member.node.is_temporary());
+        if !members.is_empty()
+            && self.has_storage()
+            && let Ok(here) = self.status_here().await
+        {
+            members.retain(|member| member.node != here.node);
+        }
+        if !members.is_empty() {
+            let notices = self.retirements().await;
+            members.retain(|member| !notices.has_ended(member.node));
+        }
+        members
+    }
+
     /// Stores a notice durably on `keeper`, or without one on this machine.
     pub(super) async fn append_notice(
         self: &Arc<Self>,

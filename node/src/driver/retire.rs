@@ -48,7 +48,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[Collector]) -> Result<(), Error> {
         // In this order, the logs have the last records of a sender that has just ended.
         self.check_senders(pattern, cursors).await?;
-        let logs = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
+        let entries = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
+        // Collectors take a log that the notice lacks for deleted, so even a channel outside of the pattern must be readable.
+        let logs = entries.into_iter().collect::<Result<Vec<_>, _>>()?;
         self.check_cursors(&logs, pattern, cursors).await?;
 
         let seeds = self.named_seeds().await?;
@@ -176,7 +178,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
-    async fn status_here(self: &Arc<Self>) -> Result<NodeStatus, Error> {
+    pub(super) async fn status_here(self: &Arc<Self>) -> Result<NodeStatus, Error> {
         match Arc::clone(self).request(Request::Status, None).await?.pop() {
             Some(Reply::Status(status)) => Ok(status),
             reply => Err(Error::new(ErrorKind::Protocol, format!("unexpected reply: {reply:?}"))),
@@ -200,7 +202,7 @@ fn correction(node: &NodeCore, dir: &Path) -> Option<(Vec<Remote>, Notice)> {
     let text = ClusterFile::Retired.read(dir);
     let mut lines = text.lines();
     let (at, ends) = (Timestamp(lines.next()?.parse().ok()?), lines.next()?.parse::<u64>().ok()?);
-    let logs = node.list(None, &NamePrefix::default().into(), usize::MAX).ok()?;
+    let logs = node.entries(None, usize::MAX, |_| true).ok()?.into_iter().flatten().collect::<Vec<_>>();
     let is_outdated = at >= node.status().started && ends != sum_of_ends(&logs);
     is_outdated.then(|| (lines.filter_map(|seed| seed.parse().ok()).collect(), retired(node.id(), at, logs)))
 }

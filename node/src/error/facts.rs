@@ -11,6 +11,9 @@ use super::Error;
 #[cfg(doc)]
 use super::ErrorKind;
 
+/// Stands between the name of a channel that a list cannot describe, and the reason.
+const UNREADABLE: &str = " cannot be opened: ";
+
 /// Tells apart errors of one [`ErrorKind`] that have different remedies. [`Error::why`] returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -36,6 +39,8 @@ pub enum ErrorCause {
     /// [`ErrorKind::Content`]: the channel has binary, compressed or encrypted values, and takes no plain bytes. Use a typed sender,
     /// or [`encoded`](crate::SenderBuilder::encoded).
     NotEncoded,
+    /// Any kind, in a list of channels: the [channel](Error::channel) exists, but its node cannot open it.
+    Unreadable,
 }
 
 impl ErrorCause {
@@ -182,6 +187,20 @@ impl Error {
     #[must_use]
     pub(crate) fn of(self, subject: impl Subject) -> Error {
         subject.add_to(self.about(&subject))
+    }
+
+    /// Turns the error of opening a channel into its entry in a list. Peers learn the name from the text (NC-STR-060).
+    pub(crate) fn of_unreadable(self, channel: &ChannelName) -> Error {
+        let text = format!("{channel}{UNREADABLE}{}", self.0.what);
+        self.with_text(text).with_channel(Some(channel)).with_cause(Some(ErrorCause::Unreadable))
+    }
+
+    /// Notes the channel, if a peer's `text` is that of [such an entry](Self::of_unreadable).
+    pub(super) fn with_unreadable_in(self, text: &str) -> Error {
+        match text.split_once(UNREADABLE).and_then(|(name, _)| ChannelName::new(name).ok()) {
+            Some(name) => self.with_channel(Some(&name)).with_cause(Some(ErrorCause::Unreadable)),
+            None => self,
+        }
     }
 
     /// Takes the facts of `other`, with whose text that of this error begins.

@@ -21,6 +21,7 @@ use super::shared::Shared;
 use super::{cursors, lookups, visible};
 use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
+use crate::error::Error;
 use crate::target::Names;
 
 /// Starts a job that handles the peer's request.
@@ -83,6 +84,23 @@ fn cluster_for(node: &NodeCore, rights: &Rights) -> Result<Cluster, ErrorFrame> 
     Ok(cluster)
 }
 
+/// The channels up to the first one that cannot be opened, or the error of that one if it comes first (NC-STR-060).
+fn list_page(
+    node: &NodeCore,
+    after: Option<&ChannelName>,
+    is_listed: impl Fn(&ChannelName) -> bool,
+) -> Result<ListReply, Error> {
+    // On a full disk, each refusal would otherwise try to open a whole page of logs.
+    node.entries(after, 1, &is_listed)?.pop().transpose()?;
+    let entries = node.entries(after, MAX_LIST + 1, &is_listed)?;
+    if let Some(Err(error)) = entries.first() {
+        return Err(error.clone());
+    }
+    let count = entries.len();
+    let logs: Vec<_> = entries.into_iter().map_while(Result::ok).take(MAX_LIST).collect();
+    Ok(ListReply { more: logs.len() < count, logs })
+}
+
 /// Carries out a request of the peer at this address, which has the right to it. Lists have what it sees. May block on the disk.
 fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Result<Reply, ErrorFrame> {
     let store = || node.store().ok_or_else(stopping);
@@ -98,10 +116,8 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
             let names = Names::from(list.prefix);
             let is_listed = names.test();
             let is_listed = |name: &ChannelName| is_listed(name) && reads(name);
-            let mut logs = store()?.list_where(list.after.as_ref(), MAX_LIST + 1, is_listed);
-            let more = logs.len() > MAX_LIST;
-            logs.truncate(MAX_LIST);
-            Reply::List(ListReply { more, logs })
+            store()?;
+            Reply::List(list_page(node, list.after.as_ref(), is_listed)?)
         }
         Request::Seal(name) => Reply::Done(Done { final_offset: Some(node.seal(&name)?) }),
         Request::Delete(name) => {

@@ -19,6 +19,7 @@ impl Members {
         while let Some(message) = before.inbox.pop() {
             self.inbox.push(message);
         }
+        before.known().into_iter().for_each(|known| self.set_absent(known, now));
         if before.me.node == self.me.node {
             self.session_before = before.session;
         } else {

@@ -54,6 +54,7 @@
 //! | `swim` | the crate foca, which probes members and spreads news |
 //! | `checks` | members whose death was rumoured |
 //! | `seeds`, `recall` | addresses at which the cluster is looked for; members of the earlier run |
+//! | `known` | nodes that count as down until they retire |
 //! | `clones` | other running nodes with this node's id |
 //! | `mail`, `inbox`, `directory` | unconfirmed messages; unread ones; which nodes have which channels |
 //! | `receive`, `send`, `upkeep` | datagrams in and out, and what happens from time to time |
@@ -74,6 +75,7 @@ mod identity;
 mod inbox;
 mod inspect;
 mod key;
+mod known;
 mod leave;
 mod look_up;
 mod mail;
@@ -91,7 +93,7 @@ mod sync;
 mod upkeep;
 mod window;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -108,6 +110,7 @@ pub use identity::{Member, Standing};
 use inbox::Inbox;
 pub use inspect::inspect;
 pub use key::{Key, Opened};
+pub use known::KnownNode;
 use peers::Peers;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -145,6 +148,8 @@ pub struct Members {
     peers: Peers,
     seeds: Seeds,
     recalled: Recalled,
+    /// Known nodes from before this run or from over a day ago, with the time since which they are down. `peers` overrides it.
+    absent: BTreeMap<NodeId, (KnownNode, Instant)>,
     other_sessions: Vec<OtherSession>,
     checks: Checks,
     sync: Sync,
@@ -203,6 +208,7 @@ impl Members {
             peers: Peers::default(),
             seeds: Seeds::default(),
             recalled: Recalled::default(),
+            absent: BTreeMap::new(),
             other_sessions: Vec::new(),
             checks: Checks::default(),
             sync: Sync::new(now),

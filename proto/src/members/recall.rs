@@ -11,7 +11,7 @@ use crate::types::{Instant, NodeId};
 /// Members of the earlier run.
 #[derive(Debug, Default)]
 pub(super) struct Recalled {
-    nodes: Vec<(NodeId, SocketAddr)>,
+    pub(super) nodes: Vec<(NodeId, SocketAddr)>,
     /// The addresses of `nodes`, until this run has met them all.
     pub(super) seeds: Seeds,
     since: Instant,

@@ -146,7 +146,12 @@ impl Members {
             self.events.push_back(Event::Lost { name, node });
         }
         let gone = self.peers.iter().filter(|peer| !peer.is_alive() && now.since(peer.since) > MEMBER_MEMORY);
-        let gone: Vec<_> = gone.map(|peer| peer.member.node).collect();
-        gone.into_iter().for_each(|node| self.forget(node));
+        let gone: Vec<_> = gone.map(|peer| (peer.member.node, peer.since)).collect();
+        for (node, since) in gone {
+            if let Some(known) = self.as_known(node) {
+                self.set_absent(known, since);
+            }
+            self.forget(node);
+        }
     }
 }

@@ -20,19 +20,28 @@ impl Store {
     }
 
     /// Describes up to `limit` channels after `after` whose names begin with `prefix`, in the order of names. Reads a few headers of
-    /// logs that are not open, and opens only those that were not closed cleanly. Leaves out channels that cannot be opened. Blocks on
-    /// the disk.
-    pub fn list(&self, after: Option<&ChannelName>, prefix: &str, limit: usize) -> Vec<LogInfo> {
-        self.list_where(after, limit, |name| name.as_str().starts_with(prefix))
+    /// logs that are not open, and opens only those that were not closed cleanly. Blocks on the disk.
+    ///
+    /// # Errors
+    /// That of the first channel that cannot be opened. [`list_where`](Self::list_where) also describes the others.
+    pub fn list(
+        &self,
+        after: Option<&ChannelName>,
+        prefix: &str,
+        limit: usize,
+    ) -> Result<Vec<LogInfo>, StoreError> {
+        let entries = self.list_where(after, limit, |name| name.as_str().starts_with(prefix));
+        entries.into_iter().map(|(_, info)| info).collect()
     }
 
-    /// As [`list`](Self::list), for the channels for whose names `matches` returns true. It must not call the store.
+    /// As [`list`](Self::list), for the channels for whose names `matches` returns true, which must not call the store. Each channel
+    /// comes with its description, or with the reason why it cannot be opened.
     pub fn list_where(
         &self,
         after: Option<&ChannelName>,
         limit: usize,
         matches: impl Fn(&ChannelName) -> bool,
-    ) -> Vec<LogInfo> {
+    ) -> Vec<(ChannelName, Result<LogInfo, StoreError>)> {
         let next = |after: Option<&ChannelName>| {
             let channels = locked(&self.0.channels);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -43,14 +52,11 @@ impl Store {
         let first: Vec<ChannelName> = names.by_ref().take(limit).collect();
         self.prepare_infos(&first);
         let info = |channel: &Channel| self.info(channel, &mut locked(&channel.slot));
-        let infos = first.into_iter().chain(names).filter_map(|name| match info(&*self.channel(&name)?) {
-            Ok(info) => info,
-            Err(error) => {
-                tracing::warn!(channel = %name, %error, "cannot open a channel: leaving it out of a list");
-                None
-            }
+        let entries = first.into_iter().chain(names).filter_map(|name| {
+            let info = info(&*self.channel(&name)?).transpose()?;
+            Some((name, info))
         });
-        infos.take(limit).collect()
+        entries.take(limit).collect()
     }
 
     /// As [`list`](Self::list) for all channels, but leaves out those that are being opened or changed, or would have to be recovered.

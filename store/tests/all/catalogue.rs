@@ -52,7 +52,7 @@ fn the_channels_are_the_same_with_any_catalogue_as_with_none() {
         let store = open(&disk.fork(0));
         let options =
             |info: &LogInfo| store.open_existing(&info.name).unwrap().unwrap().settings().unwrap().options;
-        store.list(None, "", 99).into_iter().map(|info| (info.clone(), options(&info))).collect()
+        store.list(None, "", 99).unwrap().into_iter().map(|info| (info.clone(), options(&info))).collect()
     };
     shrink_tables(true);
     for seed in 0..30 {
@@ -137,6 +137,6 @@ fn a_channel_that_nobody_opens_still_loses_its_old_records() {
         clock.set(step * 20_000_000_000);
         store.run_commits(clock.now());
     }
-    assert_eq!(store.list(None, "", 2).iter().map(|info| info.first.0).collect::<Vec<_>>(), [1, 0]);
+    assert_eq!(store.list(None, "", 2).unwrap().iter().map(|info| info.first.0).collect::<Vec<_>>(), [1, 0]);
     shrink_tables(false);
 }

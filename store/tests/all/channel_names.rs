@@ -165,7 +165,7 @@ fn no_name_leaves_the_data_directory_no_two_share_a_file_and_each_is_found_again
 
     let store = open(&dir);
     let listed: Vec<String> =
-        store.list(None, "", usize::MAX).iter().map(|info| info.name.to_string()).collect();
+        store.list(None, "", usize::MAX).unwrap().iter().map(|info| info.name.to_string()).collect();
     assert_eq!(listed, names, "in the order of their bytes, and as they were");
     for text in &names {
         let log = store.open_existing(&name(text)).unwrap().unwrap();

@@ -326,7 +326,7 @@ fn on_a_full_disk_a_log_with_a_torn_tail_is_read_and_goes_on_once_there_is_room(
         let is_there = |suffix: &str| disk.list(dir).unwrap().iter().any(|name| name.ends_with(suffix));
         assert_eq!(texts(&log), texts_sent[..30], "what is durable is read");
         assert_eq!((log.durable(), log.info().next), (Offset(30), Offset(30)));
-        assert_eq!(store.list(None, "", 10).len(), 1);
+        assert_eq!(store.list(None, "", 10).unwrap().len(), 1);
         assert!(matches!(log.append(&"x".as_record()), Err(AppendError::Stalled { .. })));
         assert!(matches!(log.seal(), Err(LogError::Stalled { .. })) && log.sealed_at().is_none());
         // However often it is tried, rested and closed: not a byte of the tail is lost, and no half copy left.

@@ -34,7 +34,7 @@ fn made(disk: &SimDisk) -> Vec<LogInfo> {
             log.seal().unwrap();
         }
     }
-    let told = store.list(None, "", 99);
+    let told = store.list(None, "", 99).unwrap();
     store.close();
     told
 }
@@ -51,12 +51,12 @@ fn a_list_of_logs_that_were_closed_tells_what_opening_them_tells_and_opens_none(
     assert_eq!(told.len(), SHAPES.len());
     for _ in 0..2 {
         let store = open(&disk);
-        assert_eq!(store.list(None, "", 99), told);
+        assert_eq!(store.list(None, "", 99).unwrap(), told);
         assert_eq!(open_ones(&store), [""; 0]);
         for info in &told {
             assert_eq!(&store.open_existing(&info.name).unwrap().unwrap().info(), info);
         }
-        assert_eq!(store.list(None, "", 99), told);
+        assert_eq!(store.list(None, "", 99).unwrap(), told);
         store.close();
     }
 }
@@ -77,7 +77,7 @@ fn a_list_never_tells_of_a_log_as_it_was_closed_once_when_it_is_not_so_any_more(
         store.open_existing(&name("few")).unwrap().unwrap().seal().unwrap();
         // A power cut may give closed segments the reserved room back that was cut off them.
         let list = |store: &Store| {
-            let mut told = store.list(None, "", 99);
+            let mut told = store.list(None, "", 99).unwrap();
             told.iter_mut().filter(|_| crash).for_each(|info| info.bytes = 0);
             told
         };
@@ -120,7 +120,7 @@ fn a_file_that_is_not_as_closing_left_it_is_opened_to_know() {
             _ => bytes.truncate(bytes.len() - 8),
         }
         disk.overwrite(&path, bytes);
-        let listed = open(&disk.fork(1)).list(None, "few", 1);
+        let listed = open(&disk.fork(1)).list(None, "few", 1).unwrap();
         let opened = open(&disk).open_existing(&info.name).unwrap().map(|log| log.info());
         assert!(
             listed.first().zip(opened.as_ref()).is_some_and(|(listed, opened)| {
@@ -142,11 +142,11 @@ fn a_record_that_came_after_the_last_closing_is_listed() {
         append(&log, "one more");
         log.sync().unwrap();
     }
-    let now = store.list(None, "", 99);
+    let now = store.list(None, "", 99).unwrap();
     disk.kill();
     drop(store);
     let store = open(&disk);
-    assert_eq!(store.list(None, "", 99), now);
+    assert_eq!(store.list(None, "", 99).unwrap(), now);
     let next = |channel| now.iter().find(|info| info.name == name(channel)).unwrap().next;
     assert_eq!((next("empty"), next("few"), next("one")), (Offset(1), Offset(4), Offset(2)));
 }
@@ -164,13 +164,13 @@ fn of_a_log_that_was_truncated_what_is_left_is_listed() {
         assert_eq!(before == 300, info.last_time == Timestamp::MIN, "without a record there is no time");
         store.close();
         let store = open(&disk);
-        assert_eq!(store.list(None, "many", 1), std::slice::from_ref(&info), "before {before}");
+        assert_eq!(store.list(None, "many", 1).unwrap(), std::slice::from_ref(&info), "before {before}");
         assert_eq!(store.open_existing(&name("many")).unwrap().unwrap().info(), info, "before {before}");
     }
 }
 
 #[test]
-fn a_log_in_whose_place_another_ones_segment_stands_is_left_out() {
+fn a_log_in_whose_place_another_ones_segment_stands_is_listed_with_its_error() {
     let disk = SimDisk::new(6);
     let store = open(&disk);
     let logs = ["a", "b"].map(|it| store.create_or_open(&name(it), &small(Durability::Sync)).unwrap());
@@ -178,7 +178,9 @@ fn a_log_in_whose_place_another_ones_segment_stands_is_left_out() {
     let [path, other] = logs.each_ref().map(|log| segment(log, 0));
     disk.overwrite(&path, disk.contents(&other).unwrap());
     let store = open(&disk);
-    let names: Vec<_> = store.list(None, "", 9).into_iter().map(|info| info.name).collect();
-    assert_eq!(names, [name("b")]);
+    let entries = store.list_where(None, 9, |_| true);
+    let readable: Vec<_> = entries.into_iter().map(|(name, info)| (name, info.is_ok())).collect();
+    assert_eq!(readable, [(name("a"), false), (name("b"), true)]);
+    assert!(store.list(None, "", 9).is_err());
     assert!(store.open_existing(&name("a")).is_err());
 }

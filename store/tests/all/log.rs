@@ -428,7 +428,7 @@ fn channels_are_listed_by_name() {
     store.close();
     let store = open(&disk);
     let names = |after: Option<&str>, prefix: &str, limit| -> Vec<String> {
-        let infos = store.list(after.map(name).as_ref(), prefix, limit);
+        let infos = store.list(after.map(name).as_ref(), prefix, limit).unwrap();
         infos.iter().map(|info| info.name.to_string()).collect()
     };
     assert_eq!(names(None, "", 10), ["a", "b/1", "b/2", "c"]);

@@ -69,7 +69,7 @@ fn what_there_is_to_say_of_a_log_is_said_without_opening_its_closed_segments() {
     // Nor of one that is not open.
     let store = Store::open(disk.clone(), options(&HandClock::default())).unwrap();
     disk.take_counts();
-    assert_eq!(store.list(None, "", 10), [info]);
+    assert_eq!(store.list(None, "", 10).unwrap(), [info]);
     let (opens, bytes) = disk.take_counts();
     assert!(opens <= 4 && bytes <= 4 * (4096 + 8192), "{opens} files, {bytes} bytes");
 }

@@ -123,7 +123,7 @@ fn a_directory_whose_meta_is_another_channels_is_left_out() {
     let other = format!("channels/{}", "ab".repeat(16));
     copy_dir(&disk, &dir, &disk, &other);
     let store = open(&disk);
-    assert_eq!(store.list(None, "", 9).len(), 1);
+    assert_eq!(store.list(None, "", 9).unwrap().len(), 1);
     assert_eq!(store.open_existing(&name("a")).unwrap().unwrap().id(), log.id());
     assert!(disk.contents(&format!("{other}/meta")).is_some());
     // Also where it is the only one.
@@ -131,7 +131,7 @@ fn a_directory_whose_meta_is_another_channels_is_left_out() {
     let log = with_records(&renamed, "a", 2);
     renamed.rename(&format!("channels/{}", log.id()), &other).unwrap();
     let store = open(&renamed);
-    assert!(!store.contains(&name("a")) && store.list(None, "", 9).is_empty());
+    assert!(!store.contains(&name("a")) && store.list(None, "", 9).unwrap().is_empty());
 }
 
 // NC-DSK-010

@@ -18,7 +18,12 @@ fn make(store: &Store, channel: &str, partitions: u16) -> Result<(), StoreError>
 }
 
 fn ids(store: &Store) -> Vec<(String, LogId)> {
-    store.list(None, "", usize::MAX).into_iter().map(|info| (info.name.to_string(), info.id)).collect()
+    store
+        .list(None, "", usize::MAX)
+        .unwrap()
+        .into_iter()
+        .map(|info| (info.name.to_string(), info.id))
+        .collect()
 }
 
 fn names(store: &Store) -> Vec<String> {

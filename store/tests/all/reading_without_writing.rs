@@ -39,7 +39,7 @@ fn a_full_disk_can_be_read_and_emptied() {
         let disk = used(&sent, durability, is_closed);
         disk.set_full(true);
         let store = open(&disk);
-        assert_eq!(store.list(None, "", 9).len(), 1);
+        assert_eq!(store.list(None, "", 9).unwrap().len(), 1);
         let log = store.open_existing(&name("a")).unwrap().unwrap();
         assert_eq!(texts(&log), sent);
         // A channel that is deleted on it is gone, also for the next process.
@@ -202,7 +202,7 @@ fn a_read_only_disk_can_be_read_and_nothing_else() {
     disk.set_read_only(true);
     clock.set(1 << 60); // long after all records should have gone
     let store = Store::open(Arc::new(disk.clone()), options(&clock)).unwrap();
-    assert_eq!(store.list(None, "", 9)[0].next, Offset(300));
+    assert_eq!(store.list(None, "", 9).unwrap()[0].next, Offset(300));
     let log = store.open_existing(&name("a")).unwrap().unwrap();
     store.run_commits(Timestamp(1 << 61));
     assert_eq!(texts(&log), sent);

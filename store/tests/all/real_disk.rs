@@ -189,7 +189,7 @@ fn many_logs_share_the_committers_threads() {
     }
     store.close();
     let store = open(&dir);
-    assert!(store.list(None, "", 100).iter().all(|info| info.next == Offset(10)));
+    assert!(store.list(None, "", 100).unwrap().iter().all(|info| info.next == Offset(10)));
 }
 
 #[test]

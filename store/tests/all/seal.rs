@@ -46,7 +46,7 @@ fn what_is_told_of_a_sealed_log_is_the_same_after_it_was_opened_again() {
         }
         log.seal().unwrap();
     }
-    let told = store.list(None, "", 9);
+    let told = store.list(None, "", 9).unwrap();
     assert!(told.len() == 4 && told.iter().all(|info| info.sealed) && told[2].segments > 1, "{told:?}");
     for (info, (records, _)) in told.iter().map(|info| {
         let log = store.open_existing(&info.name).unwrap().unwrap();
@@ -57,7 +57,7 @@ fn what_is_told_of_a_sealed_log_is_the_same_after_it_was_opened_again() {
     }
     store.close();
     drop(store);
-    assert_eq!(open(&disk).list(None, "", 9), told);
+    assert_eq!(open(&disk).list(None, "", 9).unwrap(), told);
 }
 
 // NC-DSK-048, NC-DSK-071
@@ -92,7 +92,7 @@ fn a_closed_channel_stays_sealed_whatever_becomes_of_its_seal() {
             let mut found = Vec::new();
             verify(&disk as &dyn Disk, &[name("a")], |log| found.push(log), |_| ()).unwrap();
             let store = open(&disk);
-            let told = store.list(None, "", 1).remove(0);
+            let told = store.list(None, "", 1).unwrap().remove(0);
             let log = store.open_existing(&name("a")).unwrap().unwrap();
             assert!(told.sealed && log.sealed_at() == Some(Offset(records)), "case {case}: {told:?}");
             assert!(matches!(log.append(&"x".as_record()), Err(AppendError::Sealed { .. })), "case {case}");

@@ -87,9 +87,9 @@ fn an_idle_log_closes_and_goes_on_without_a_sync_or_a_new_epoch() {
     let scene = Scene::new();
     let epoch = scene.send("a", "0").epoch();
     for round in 1..300 {
-        let listed = scene.store.list(None, "", 9);
+        let listed = scene.store.list(None, "", 9).unwrap();
         scene.pass(40);
-        assert_eq!(scene.store.list(None, "", 9), listed);
+        assert_eq!(scene.store.list(None, "", 9).unwrap(), listed);
         assert!(!scene.is_open("a"));
         let syncs = scene.disk.syncs();
         scene.store.open_existing(&name("a")).unwrap();
@@ -136,7 +136,7 @@ fn a_closed_log_keeps_the_settings_that_were_changed_while_it_was_open() {
     open().seal().unwrap();
     let settings = open().settings().unwrap();
     for _ in 0..8 {
-        scene.store.list(None, "", 9);
+        scene.store.list(None, "", 9).unwrap();
         scene.pass(5);
     }
     assert!(!scene.is_open("a"));
@@ -155,11 +155,11 @@ fn idle_logs_are_listed_without_recovery_after_a_kill_also_those_that_stay_open(
     scene.pass(60);
     let open = |scene: &Scene| ["held", "large", "small", "space"].map(|channel| scene.is_open(channel));
     assert_eq!(open(&scene), [true, true, false, true]);
-    let (listed, operations) = (scene.store.list(None, "", 9), scene.disk.operations());
+    let (listed, operations) = (scene.store.list(None, "", 9).unwrap(), scene.disk.operations());
     scene.pass(HOUR);
     assert_eq!(scene.disk.operations(), operations);
     let scene = scene.killed();
-    assert_eq!(scene.store.list(None, "", 9), listed);
+    assert_eq!(scene.store.list(None, "", 9).unwrap(), listed);
     assert_eq!(open(&scene), [false; 4]);
 }
 
@@ -194,7 +194,7 @@ fn a_store_that_only_visits_a_directory_leaves_unopened_channels_alone() {
     scene.store.close();
     let scene = Scene::on(scene.disk, scene.clocks);
     scene.pass(2 * HOUR);
-    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(0));
+    assert_eq!(scene.store.list(None, "", 1).unwrap()[0].first, Offset(0));
 }
 
 // NC-DSK-085
@@ -207,9 +207,9 @@ fn a_clock_that_is_corrected_right_after_the_start_deletes_nothing() {
     scene.pass(5);
     scene.clocks.error.store(0, Ordering::Relaxed);
     scene.pass(HOUR - 60);
-    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(0));
+    assert_eq!(scene.store.list(None, "", 1).unwrap()[0].first, Offset(0));
     scene.pass(120);
-    assert_eq!(scene.store.list(None, "", 1)[0].first, Offset(1));
+    assert_eq!(scene.store.list(None, "", 1).unwrap()[0].first, Offset(1));
 }
 
 // NC-DSK-085
@@ -223,7 +223,7 @@ fn a_clock_that_is_set_forward_deletes_nothing_of_a_sealed_idle_log() {
     scene.pass(60);
     scene.clocks.error.store(100 * HOUR * SECOND, Ordering::Relaxed);
     scene.pass(60);
-    let info = &scene.store.list(None, "", 1)[0];
+    let info = &scene.store.list(None, "", 1).unwrap()[0];
     // The third segment has the seal.
     assert_eq!((info.first, info.segments), (Offset(0), 3));
 }
@@ -243,7 +243,7 @@ fn the_last_records_of_a_sealed_log_go_at_their_age() {
         assert!(scene.disk.contents(&path).is_some(), "too early: {restarts}");
         scene.pass(HOUR / 2);
         assert!(scene.disk.contents(&path).is_none(), "too late: {restarts}");
-        let info = &scene.store.list(None, "", 1)[0];
+        let info = &scene.store.list(None, "", 1).unwrap()[0];
         assert_eq!((info.first, info.next, info.sealed), (Offset(3), Offset(3), true));
     }
 }
@@ -324,7 +324,7 @@ fn a_power_cut_while_logs_close_and_open_loses_no_durable_record() {
         }
         scene.disk.crash();
         let scene = Scene::on(scene.disk, scene.clocks);
-        let listed = scene.store.list(None, "", 1)[0].next;
+        let listed = scene.store.list(None, "", 1).unwrap()[0].next;
         let found = texts(&scene.store.open_existing(&name("a")).unwrap().unwrap()).len();
         assert!((durable..=durable + 1).contains(&found) && listed.0 == found as u64, "cut {cut}");
     }

@@ -86,6 +86,7 @@ pub(crate) fn sample(second: u64, channels: Vec<LogInfo>, peers: Vec<ReaderInfo>
         node,
         bucket: None,
         channels,
+        unreadable: None,
         peers,
         groups: Vec::new(),
         cursors: Vec::new(),

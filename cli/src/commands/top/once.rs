@@ -21,13 +21,16 @@ use crate::terminal::units::bytes;
 pub(crate) async fn run(args: &args::Top) -> Result<Exit> {
     let poller = Poller::new(args).await?;
     let mut model = Model::new(poller.place().to_owned(), args.interval);
+    let mut unreadable = None;
     // Rates need two samples.
     for sample in 0..2 {
         if sample > 0 {
             tokio::time::sleep(model.interval).await;
         }
         let sample: Result<_, Failed> = poller.poll(args.interval).await;
-        model.update(&sample.map_err(|failed| failed.error)?);
+        let sample = sample.map_err(|failed| failed.error)?;
+        model.update(&sample);
+        unreadable = sample.unreadable;
     }
     let node = model.node.as_ref().context("the node sent no status")?;
     let text = if args.json {
@@ -37,7 +40,7 @@ pub(crate) async fn run(args: &args::Top) -> Result<Exit> {
     };
     match Blocking(io::stdout().lock()).write_all(text.as_bytes()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => bail!("stdout: {error}"),
-        _ => Ok(Exit::Done),
+        _ => unreadable.map_or(Ok(Exit::Done), |error| Err(error.into())),
     }
 }
 

@@ -99,7 +99,7 @@ impl Poller {
         let asked = async {
             let lists = async {
                 tokio::try_join!(
-                    self.node.channels(&channels),
+                    self.node.channel_entries(&channels),
                     self.node.readers(&self.address),
                     self.groups(),
                     self.node.cursors(&self.address)
@@ -121,12 +121,23 @@ impl Poller {
         };
         let late = || Error::new(ErrorKind::Busy, format!("{}: no answer within {limit:?}", self.place));
         let answers = unless_silent(Some(limit), asked).await.ok_or_else(late)?;
-        let (node, bucket, (channels, mut readers, mut groups, mut cursors)) =
+        let (node, bucket, (entries, mut readers, mut groups, mut cursors)) =
             answers.map_err(|error| self.failed(error))?;
         readers.readers.retain(|reader| reader.channel.as_str().starts_with(&self.prefix));
         groups.retain(|group| group.key.channel.as_str().starts_with(&self.prefix));
         cursors.retain(|cursor| groups.iter().all(|group| group.key != cursor.key));
-        Ok(Sample { taken: self.now(), node, bucket, channels, peers: readers.readers, groups, cursors })
+        let unreadable = entries.iter().find_map(|entry| entry.as_ref().err()).cloned();
+        let channels = entries.into_iter().flatten().collect();
+        Ok(Sample {
+            taken: self.now(),
+            node,
+            bucket,
+            channels,
+            unreadable,
+            peers: readers.readers,
+            groups,
+            cursors,
+        })
     }
 
     async fn groups(&self) -> Result<Vec<QueueInfo>, Error> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{BucketStatus, CursorInfo, LogInfo, NodeStatus, QueueInfo, ReaderInfo};
+use netchan::{BucketStatus, CursorInfo, Error, LogInfo, NodeStatus, QueueInfo, ReaderInfo};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
@@ -12,6 +12,8 @@ pub(crate) struct Sample {
     pub(crate) bucket: Option<BucketStatus>,
     /// Sorted by name.
     pub(crate) channels: Vec<LogInfo>,
+    /// The error of the first channel that cannot be opened.
+    pub(crate) unreadable: Option<Error>,
     /// In the order in which they connected.
     pub(crate) peers: Vec<ReaderInfo>,
     /// Sorted by channel and name.

@@ -23,11 +23,11 @@ impl Lister {
         Lister { channels: Arc::new(Semaphore::new(1)), groups: Arc::new(Semaphore::new(1)) }
     }
 
-    /// All channels, or those that are ready if that takes long.
+    /// The channels that can be opened, or those that are ready if that takes long. The page counts the others as omitted.
     pub(super) async fn channels(&self, node: &Node) -> Result<Vec<LogInfo>, Error> {
         let asked = node.clone();
-        match if_quick(&self.channels, async move { asked.channels("").await }).await {
-            Some(listed) => listed,
+        match if_quick(&self.channels, async move { asked.channel_entries("").await }).await {
+            Some(entries) => Ok(entries?.into_iter().flatten().collect()),
             None => node.ready_channels().await,
         }
     }

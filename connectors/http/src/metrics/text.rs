@@ -280,8 +280,7 @@ impl Collector for Snapshot {
         self.info(encoder)?;
         self.counters(encoder)?;
         self.syncs(encoder)?;
-        let help =
-            "Channels without metrics of their own, because there are too many, or they wait for the disk.";
+        let help = "Channels without metrics of their own, because there are too many, they wait for the disk, or they cannot be opened.";
         encode_gauge(encoder, "channels_omitted", help, None, self.omitted as u64)?;
         self.channels(encoder)?;
         self.cursors(encoder)?;

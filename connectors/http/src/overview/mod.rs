@@ -80,6 +80,8 @@ struct Snapshot {
     members: Vec<MemberInfo>,
     /// Sorted by name.
     channels: Vec<Channel>,
+    /// The errors of the channels that cannot be opened.
+    unreadable: Vec<Error>,
     /// The time since the snapshot before.
     span: Duration,
     readers: Vec<ReaderInfo>,
@@ -100,12 +102,14 @@ impl Snapshot {
             let before = last.info(&info.name).filter(|before| before.id == info.id);
             Channel { growth: before.map_or(0, |before| info.next.0.saturating_sub(before.next.0)), info }
         };
+        let entries = node.channel_entries("").await?;
         Ok(Snapshot {
             bucket,
             members,
             span: status.now.since(last.status.now),
             status,
-            channels: node.channels("").await?.into_iter().map(grown).collect(),
+            unreadable: entries.iter().filter_map(|entry| entry.as_ref().err()).cloned().collect(),
+            channels: entries.into_iter().flatten().map(grown).collect(),
             readers: node.readers("").await?.readers,
             workers: node.gateway().map(|gateway| gateway.workers()).unwrap_or_default(),
             cursors: node.cursors("").await?,
@@ -150,6 +154,13 @@ impl Snapshot {
             "bytes": sum(|it| it.info.bytes),
             "rate": sum(|it| it.growth) as f64 / self.span.as_secs_f64(),
         });
+        all["unreadable"] = self
+            .unreadable
+            .iter()
+            .filter_map(|error| Some((error.channel()?, error)))
+            .filter(|(name, _)| rights.sees(Permissions::READ, name))
+            .map(|(name, error)| json!({ "name": name.as_str(), "error": error.to_string() }))
+            .collect();
         channels.retain(|it| selection.has(&it.info.name, &[]));
         all["matching_channels"] = channels.len().into();
         all["channels"] = selection.page(&mut channels).iter().map(|it| channel(&it.info)).collect();

@@ -36,7 +36,9 @@ export function channelsView(rates) {
     update(snapshot, route) {
       const { channels: rows, matching_channels: total, totals, now } = snapshot;
       search.show(route);
-      if (totals.channels === 0) return patch(content, whyEmpty(snapshot));
+      const [failed, ...others] = snapshot.unreadable;
+      if (totals.channels === 0 && !failed) return patch(content, whyEmpty(snapshot));
+      const more = others.length > 0 ? ` (and ${count(others.length)} more)` : "";
       const summary = facts({
         "Records/s": rate(rates.total.at(-1)),
         Channels: count(totals.channels),
@@ -45,6 +47,7 @@ export function channelsView(rates) {
       });
       patch(
         content,
+        snapshot.unreadable.length > 0 && h("p", { role: "alert" }, `${failed.error}${more}`),
         h("section", { class: "card summary" }, summary, plot(rates.total, rates.spans)),
         rows.length
           ? table({ rows, total, columns: columns(rates, now), key: ({ name }) => name, route })

@@ -17,6 +17,8 @@ interface Snapshot {
   /** Those of the channel that the query names. */
   settings: Settings | null;
   channels: Channel[];
+  /** The channels that the node cannot open. */
+  unreadable: { name: string; error: string }[];
   readers: Reader[];
   cursors: Cursor[];
   groups: Group[];

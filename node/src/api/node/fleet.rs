@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_proto::NodeId;
+use netchan_proto::wire::MemberInfo;
 
 use super::Node;
 use crate::api::PushBuilder;
@@ -25,8 +26,8 @@ impl<Rt: Runtime> Node<Rt> {
     /// Waits until each of these cursors or groups is at the end of this machine's channels that match `pattern`, and then tells the cluster
     /// that this node will not return. Once it stops, [receivers of all nodes](crate::PatternBuilder::all) forget it, and its disk can go.
     ///
-    /// For a cursor that reads other channels, or only some of these, write `CURSOR=PATTERN`, as in `"archive=logs/**"`. A group is not waited
-    /// for in the results and dead jobs that it has written.
+    /// It also waits for every other cursor that these channels have, and until a cursor has read their results and dead jobs. For a cursor
+    /// that reads other channels, or only some of these, write `CURSOR=PATTERN`, as in `"archive=logs/**"`.
     ///
     /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that
     /// this one has joined, so these must be permanent. It is cancelled if the node is started again. Without a cluster, the call only waits.
@@ -36,7 +37,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// # Errors
     /// [`ErrorKind::TimedOut`] if a cursor is still missing or behind after `wait`, or a sender is still connected;
     /// [`ErrorKind::NoChannel`] if there are channels, and none matches; [`ErrorKind::Config`] for a channel without a cursor to wait for, or without a node to store the
-    /// notice on; the error of that node.
+    /// notice on; the error of that node, or of a channel that cannot be opened.
     ///
     /// # Cancel safety
     /// Cancel safe, except that the cluster may have been told.
@@ -75,5 +76,18 @@ impl<Rt: Runtime> Node<Rt> {
     pub fn retire_gone(&self, node: NodeId) -> Rt::Output<Result<(), Error>> {
         let runtime = Arc::clone(&self.0);
         Rt::try_run(async move { runtime.retire_gone(node).await })
+    }
+
+    /// Returns those of the `members` that have not retired, and are not this machine's node.
+    ///
+    /// # Errors
+    /// Fails if the runtime is shutting down.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn still_missing(&self, members: Vec<MemberInfo>) -> Rt::Output<Result<Vec<MemberInfo>, Error>> {
+        let runtime = Arc::clone(&self.0);
+        Rt::try_run(async move { Ok(runtime.still_missing(members).await) })
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use netchan_proto::{Instant, LogId, LogInfo, Offset};
+use netchan_proto::{ChannelName, Instant, LogId, LogInfo, Offset};
 
 use super::Push;
 use super::finished::Finished;
@@ -39,6 +39,8 @@ pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> 
         push: Arc::clone(&push),
         listing: Some(listing),
         known: BTreeSet::new(),
+        last: Vec::new(),
+        unreadable: BTreeSet::new(),
         waiting: VecDeque::new(),
         running: Vec::new(),
         finished: Finished::default(),
@@ -64,12 +66,23 @@ pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> 
 /// A log that has ended and its sender, unless it was not copied at all.
 type Copied = Result<Option<(LogInfo, Publisher)>, Error>;
 
+/// The channels that match.
+#[derive(Default)]
+struct Listed {
+    logs: Vec<LogInfo>,
+    unreadable: Vec<Error>,
+}
+
 struct Copies<Rt: Runtime> {
     push: Arc<Push<Rt>>,
     /// `None` once a push that does not follow has its list.
-    listing: Option<BoxFuture<Result<Vec<LogInfo>, Error>>>,
+    listing: Option<BoxFuture<Result<Listed, Error>>>,
     /// The logs of the last list that wait, run or are done.
     known: BTreeSet<LogId>,
+    /// All logs of the last list.
+    last: Vec<LogInfo>,
+    /// The channels of the last list that could not be opened. They are reported.
+    unreadable: BTreeSet<ChannelName>,
     waiting: VecDeque<LogInfo>,
     running: Vec<(LogId, BoxFuture<Copied>)>,
     finished: Finished,
@@ -79,8 +92,13 @@ struct Copies<Rt: Runtime> {
 
 impl<Rt: Runtime> Copies<Rt> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<u64, Error>> {
-        while let Some(Poll::Ready(logs)) = self.listing.as_mut().map(|listing| listing.as_mut().poll(cx)) {
-            self.add(logs?);
+        while let Some(Poll::Ready(listed)) = self.listing.as_mut().map(|listing| listing.as_mut().poll(cx)) {
+            let Listed { mut logs, unreadable } = listed?;
+            self.on_unreadable(unreadable);
+            // Such a log is not deleted, so it stays as it was last seen.
+            logs.extend(self.last.iter().filter(|log| self.unreadable.contains(&log.name)).cloned());
+            self.last.clone_from(&logs);
+            self.add(logs);
         }
         let most = if self.push.options.follows { MAX_FOLLOWED } else { MAX_AT_ONCE };
         let mut index = 0;
@@ -112,6 +130,19 @@ impl<Rt: Runtime> Copies<Rt> {
         Poll::Ready(self.failure.take().map_or(Ok(self.push.sent.load(Ordering::Relaxed)), Err))
     }
 
+    /// Reports each channel when it becomes unreadable. A push that does not follow fails with the first, after it has copied the others.
+    fn on_unreadable(&mut self, errors: Vec<Error>) {
+        let names = errors.iter().filter_map(Error::channel).cloned().collect();
+        let reported = std::mem::replace(&mut self.unreadable, names);
+        for error in errors {
+            if !self.push.options.follows && self.failure.is_none() {
+                self.failure = Some(error);
+            } else if !error.channel().is_some_and(|name| reported.contains(name)) {
+                self.push.report(error);
+            }
+        }
+    }
+
     /// Queues the new logs of a list, and asks for the next one.
     fn add(&mut self, mut logs: Vec<LogInfo>) {
         let listed: BTreeSet<LogId> = logs.iter().map(|log| log.id).collect();
@@ -120,7 +151,7 @@ impl<Rt: Runtime> Copies<Rt> {
         let earlier = std::mem::replace(&mut self.known, logs.iter().map(|log| log.id).collect());
         self.waiting.retain(|log| listed.contains(&log.id));
         let (push, before) = (Arc::clone(&self.push), self.waiting.len());
-        // A list leaves out a log that cannot be opened for the moment. Its copy goes on, and a second one would fight with that.
+        // An older source leaves out a log that it cannot open for the moment. Its copy goes on, and a second one would fight with that.
         let is_running = |log: &LogInfo| self.running.iter().any(|(id, _)| *id == log.id);
         self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id) && !is_running(log)));
         self.listing = None;
@@ -149,19 +180,26 @@ impl<Rt: Runtime> Copies<Rt> {
 }
 
 /// Lists the matching logs. New ones get their cursors at once, even without a record: an older source has no pattern cursors.
-async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Result<Vec<LogInfo>, Error> {
+async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Result<Listed, Error> {
     let names = Names::Prefix(Names::Pattern(push.pattern.clone()).prefix());
-    let mut logs =
+    let entries =
         push.patiently(|| Arc::clone(&push.runtime).channels(names.clone(), push.source.clone())).await?;
     let is_meant = meant_by(&push.pattern);
-    logs.retain(|log| is_meant(&log.name));
-    if logs.is_empty() && !push.options.follows {
+    let mut listed = Listed::default();
+    for entry in entries {
+        match entry {
+            Ok(log) if is_meant(&log.name) => listed.logs.push(log),
+            Err(error) if error.channel().is_some_and(&is_meant) => listed.unreadable.push(error),
+            _ => {}
+        }
+    }
+    if listed.logs.is_empty() && listed.unreadable.is_empty() && !push.options.follows {
         return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
     }
-    for log in logs.iter().filter(|log| !known.contains(&log.id)) {
+    for log in listed.logs.iter().filter(|log| !known.contains(&log.id)) {
         let _ = push.open_cursor(log).await; // the log's copy reports a refusal
     }
-    Ok(logs)
+    Ok(listed)
 }
 
 /// Copies a log until it ends, or another attempt is of no use.

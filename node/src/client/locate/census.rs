@@ -8,7 +8,7 @@
 //!                                            |                              |                    |
 //!                                            +------------------------------+--------------------+
 //!                                            v
-//!                 the first look only:    Second --> Keepers <--> AwaitingKeepers
+//!                 the first look only:    Others --> Keepers <--> AwaitingKeepers
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +18,11 @@ use std::time::Duration;
 use netchan_proto::limits::{MAX_MEMBERS, MEMBER_MEMORY, PEER_TIMEOUT};
 use netchan_proto::retirement::{self, Retirements};
 use netchan_proto::wire::{MemberInfo, MemberState, Reply, Request};
-use netchan_proto::{Holder, Instant, NodeId, Timestamp};
+use netchan_proto::{Holder, Instant, NodeId};
 
 use super::exchange::Call;
 use super::facts::remote_of;
+use super::inquiry::Survey;
 use super::listing::List;
 use super::{ANSWER_TIME, LAN_PATIENCE, Listing, Question, Response, Step, Task};
 use crate::client::holders::Listed;
@@ -77,8 +78,8 @@ enum State {
     Usual(Option<NodeId>, Listing),
     /// That informant is asked, with the reply that is used if it fails too.
     Fallback(NodeId, Listing, List),
-    /// Another member completes the first list.
-    Second(NodeId, Listing),
+    /// The other members complete the first list.
+    Others(Survey<MemberList>),
     /// The nodes that have notices are looked for, and again if none is found and `may_wait` is set.
     Keepers {
         listing: Listing,
@@ -163,7 +164,7 @@ impl Census {
                             && self.here.is_some()
                             && cx.other_nodes().is_empty() =>
                     {
-                        self.on_members(remembered(cx), cx, known)
+                        self.on_members(cx.files().remembered_members(), cx, known)
                     }
                     Err(error) => State::Done(Err(error)),
                 },
@@ -188,13 +189,9 @@ impl Census {
                         Err(error) => State::Done(Err(error)),
                     }
                 }
-                State::Second(node, listing) => {
-                    let (reply, node) = (ready!(cx.limited(REPLY_TIME, |cx| listing.poll(cx))), *node);
-                    let mut more = self.on_informant(node, reply).unwrap_or_default();
-                    more.retain(|other| {
-                        self.members.iter().all(|it| it.node != other.node || it.name != other.name)
-                    });
-                    self.members.extend(more);
+                State::Others(survey) => {
+                    let replies = ready!(cx.limited(REPLY_TIME, |cx| survey.poll(cx)));
+                    self.complete_members(replies);
                     // The usual nodes have not failed, so they stay the first to ask.
                     self.informant = None;
                     self.learn(cx);
@@ -268,11 +265,29 @@ impl Census {
         self.learn(cx);
         let is_remote = |node| self.node(node).is_some_and(|listed| !listed.addresses.is_empty());
         let is_permanent = |it: &&MemberInfo| it.state == MemberState::Alive && !it.node.is_temporary();
-        match self.members.iter().filter(is_permanent).find(|member| is_remote(member.node)) {
-            // A node that was started again does not know those that were down by then.
-            Some(second) if !self.has_looked => State::Second(second.node, self.ask(second.node)),
-            _ => self.look_for_notices(cx, known),
+        let others = self.members.iter().filter(is_permanent).filter(|member| is_remote(member.node));
+        if self.has_looked || others.clone().next().is_none() {
+            return self.look_for_notices(cx, known);
         }
+        // A member knows only the nodes that it has met, so those that have joined lately do not know one that was down by then.
+        State::Others(Survey::new(others.map(|it| MemberList { node: it.node, listing: self.ask(it.node) })))
+    }
+
+    /// Adds the nodes that only other members know.
+    fn complete_members(&mut self, replies: Vec<(NodeId, List)>) {
+        // Without a node that has replied, the list is from this machine's file, and any member knows better.
+        let mut is_from_file = self.members.iter().all(|it| it.state != MemberState::Replies);
+        let mut members: BTreeMap<_, _> = self.members.drain(..).map(|it| (it.node, it)).collect();
+        for (node, reply) in replies {
+            let Some(listed) = self.on_informant(node, reply) else { continue };
+            for other in listed {
+                if is_from_file || !members.contains_key(&other.node) {
+                    members.insert(other.node, other);
+                }
+            }
+            is_from_file = false;
+        }
+        self.members = members.into_values().collect();
     }
 
     fn learn(&mut self, cx: &Step<'_>) {
@@ -329,17 +344,19 @@ impl Census {
     }
 }
 
-/// The members that this machine's node knew when it last ran.
-fn remembered(cx: &Step<'_>) -> Vec<MemberInfo> {
-    let member = |(node, address)| MemberInfo {
-        node,
-        state: MemberState::Alive,
-        is_carried: false,
-        since: Timestamp(0),
-        name: String::new(),
-        addresses: vec![address],
-    };
-    cx.files().remembered_members().map(member).collect()
+/// Asks one member for the nodes that it knows.
+#[derive(Debug)]
+struct MemberList {
+    node: NodeId,
+    listing: Listing,
+}
+
+impl Task for MemberList {
+    type Output = (NodeId, List);
+
+    fn poll(&mut self, cx: &mut Step<'_>) -> Poll<(NodeId, List)> {
+        self.listing.poll(cx).map(|list| (self.node, list))
+    }
 }
 
 /// Returns true if the replying node knows another member.

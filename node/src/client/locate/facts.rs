@@ -1,10 +1,14 @@
 //! The settings, state and files of this machine, which a search uses without asking a node.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use netchan_proto::NodeId;
+use netchan_proto::members::KnownNode;
+use netchan_proto::wire::{MemberInfo, MemberState};
+use netchan_proto::{NodeId, Timestamp};
 
 use super::Step;
+use crate::core::cluster::failed;
 use crate::target::Remote;
 
 /// The node's settings and state, which the driver reads again for each step.
@@ -34,7 +38,7 @@ pub(crate) struct Facts {
 pub(crate) struct Files {
     /// The nodes of the cluster that another program of this machine has joined.
     pub(crate) seeds: Vec<Remote>,
-    /// The text of the file `members`: on each line a node's id or the word `seed`, and an address.
+    /// The text of the file `members` (NC-MEM-037, NC-MEM-038).
     pub(crate) members: String,
 }
 
@@ -44,10 +48,16 @@ impl Files {
         self.members.lines().filter_map(|line| line.split_once(' ')?.1.parse().ok())
     }
 
-    /// Only the members, with their ids.
-    pub(super) fn remembered_members(&self) -> impl Iterator<Item = (NodeId, SocketAddr)> {
-        let lines = self.members.lines().filter_map(|line| line.split_once(' '));
-        lines.filter_map(|(node, address)| Some((node.parse().ok()?, address.parse().ok()?)))
+    /// Stands in for a list of the members. Those that a restart would look for count as running, and the other known nodes as failed.
+    pub(super) fn remembered_members(&self) -> Vec<MemberInfo> {
+        let known = self.members.lines().filter_map(KnownNode::parse);
+        let mut members: BTreeMap<_, _> = known.map(|it| (it.node, failed(it, Timestamp(0)))).collect();
+        for (node, address) in self.members.lines().filter_map(|line| line.split_once(' ')) {
+            let (Ok(node), Ok(address)) = (node.parse(), address.parse()) else { continue };
+            let unnamed = || failed(KnownNode { node, address, name: String::new() }, Timestamp(0));
+            members.entry(node).or_insert_with(unnamed).state = MemberState::Alive;
+        }
+        members.into_values().collect()
     }
 }
 

@@ -68,7 +68,7 @@ pub use self::located::Located;
 pub(crate) use self::moves::Successor;
 pub(crate) use self::race::{Race, patience};
 pub(crate) use self::shared::Shared;
-pub(crate) use self::vacancy::{SameMember, Vacancy};
+pub(crate) use self::vacancy::{Chosen, SameMember, Vacancy, may_be_on};
 use self::watch::Watch;
 use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::error::{Error, ErrorKind};

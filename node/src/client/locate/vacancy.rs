@@ -1,4 +1,5 @@
-//! Chooses the member for a sender, which creates its channel if there is none. A bucket whose owner is being replaced may have it.
+//! Chooses the member for a sender, which creates its channel if there is none. A member that is down may have it, and so may
+//! a bucket whose owner is being replaced.
 //!
 //! ```text
 //!   Start --> First --a member--> Asking --it answers--> that member
@@ -12,8 +13,8 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::bucket::BucketRole;
-use netchan_proto::wire::{MemberInfo, Reply, Request};
-use netchan_proto::{ChannelName, Instant};
+use netchan_proto::wire::{MemberInfo, MemberState, Reply, Request};
+use netchan_proto::{ChannelName, Holder, Instant, NodeId};
 
 use super::choice::Holding;
 use super::exchange::Call;
@@ -26,11 +27,31 @@ use crate::error::{Error, ErrorKind};
 
 /// The time that a sender waits for a bucket to have an owner. An upload of a frozen one can delay the takeover by 30 s.
 const VACANCY_TIME: Duration = Duration::from_secs(45);
-/// The silence after which a member is left out. Each new channel waits this long while one is frozen.
+/// The silence after which a member counts as down. A sender waits this long while one is frozen.
 const ROLE_TIME: Duration = Duration::from_secs(2);
 
-/// Ends with true if it has chosen the log of another member, and with false if this machine has the channel or is to create it. It
-/// fails if the cluster or that member cannot be asked, if a bucket stays without an owner, or if this node cannot create channels.
+/// Where a sender's records go.
+#[derive(Debug)]
+pub(crate) enum Chosen {
+    /// To the log of another member, which the locator keeps to.
+    Member,
+    /// To this machine. It must not create the channel while one of the `unanswered` members may have it.
+    Here { unanswered: Vec<MemberInfo> },
+}
+
+/// The error of a sender whose channel may be on these members. `None` if there are none.
+pub(crate) fn may_be_on(missing: &[MemberInfo]) -> Option<Error> {
+    let (first, others) = missing.split_first()?;
+    let holder = Holder::new(first.node, &first.name);
+    let others =
+        if others.is_empty() { String::new() } else { format!(", or on {} more such members", others.len()) };
+    let text = format!(
+        "the channel may be on {holder}, which is down{others}; if it is new, create it first, or retire a member that is gone for good"
+    );
+    Some(Error::new(ErrorKind::Unreachable, text).with_peer(Some(first.node)))
+}
+
+/// It fails if the cluster or the holder cannot be asked, if a bucket stays without an owner, or if this node cannot create channels.
 #[derive(Debug, Default)]
 pub(crate) struct Vacancy {
     until: Option<Instant>,
@@ -38,6 +59,8 @@ pub(crate) struct Vacancy {
     awaited: Option<String>,
     /// Why a holder could not be asked in this round. Without a vacancy to explain that, it is the result.
     failure: Option<Error>,
+    /// The members of this round that have not said that they lack the channel.
+    unanswered: Vec<MemberInfo>,
     state: State,
 }
 
@@ -54,11 +77,12 @@ enum State {
 }
 
 impl Vacancy {
-    pub(crate) fn poll(&mut self, cx: &mut Step<'_>, locator: &mut Locator) -> Poll<Result<bool, Error>> {
+    pub(crate) fn poll(&mut self, cx: &mut Step<'_>, locator: &mut Locator) -> Poll<Result<Chosen, Error>> {
         let Some(holding) = ready!(self.poll_holder(cx, locator))? else {
-            return Poll::Ready(if cx.facts.has_storage { Ok(false) } else { Err(locator.no_holder(cx)) });
+            let here = Chosen::Here { unanswered: std::mem::take(&mut self.unanswered) };
+            return Poll::Ready(if cx.facts.has_storage { Ok(here) } else { Err(locator.no_holder(cx)) });
         };
-        Poll::Ready(locator.keep_to(&holding).map(|()| true))
+        Poll::Ready(locator.keep_to(&holding).map(|()| Chosen::Member))
     }
 
     fn poll_holder(
@@ -73,6 +97,7 @@ impl Vacancy {
             self.state = match &mut self.state {
                 State::Start => {
                     self.failure = None;
+                    self.unanswered.clear();
                     // No verdict is needed, since each member is asked directly before a channel is created.
                     let bound = Bound::At(cx.now.plus(locator.first_patience(cx.facts)));
                     State::First(FirstPlace::new(locator, bound))
@@ -107,8 +132,18 @@ impl Vacancy {
                     false => list(),
                 },
                 State::Listing(listing) => {
-                    let members = ready!(listing.poll(cx)).unwrap_or_default();
-                    let running = members.iter().filter(|member| member.state.is_running());
+                    self.unanswered = match ready!(listing.poll(cx)) {
+                        Ok(members) => members,
+                        // This machine's member is down, or it has none. Those that it knew may still have the channel.
+                        Err(error) if error.kind() == ErrorKind::Unsupported => {
+                            cx.files().remembered_members()
+                        }
+                        Err(error) => {
+                            self.failure.get_or_insert(error.of(&name));
+                            Vec::new()
+                        }
+                    };
+                    let running = self.unanswered.iter().filter(|member| member.state.is_running());
                     State::Roles(Survey::new(running.map(|member| RoleInquiry::new(member, locator))))
                 }
                 State::Roles(survey) => {
@@ -117,11 +152,13 @@ impl Vacancy {
                     let holders = roles.iter().flat_map(|role| &role.holding).filter(|it| it.log.is_some());
                     // A new owner or a distant member may not have been listed yet. The order is that of workers.
                     if let Some(found) = holders.min_by_key(|it| (it.cursor.is_none(), it.cursor, it.node)) {
+                        self.unanswered.clear();
                         return Poll::Ready(Ok(
                             Some(found.clone()).filter(|found| found.place() != Place::Here)
                         ));
                     }
                     if !self.sees_vacancy(&roles) {
+                        self.unanswered.retain(|member| !roles.iter().any(|role| role.rules_out(member)));
                         return Poll::Ready(self.failure.take().map_or(Ok(None), Err));
                     }
                     if cx.now >= until {
@@ -166,15 +203,27 @@ impl Vacancy {
 /// A member that has a bucket, or may have one.
 #[derive(Debug)]
 struct Role {
+    /// The member that was asked.
+    listed: NodeId,
     /// `None` if the token may not see it.
     bucket: Option<String>,
     /// `None` if it serves no channels now.
     holding: Option<Holding>,
 }
 
+impl Role {
+    /// Returns true if this answer shows that `member` lacks the channel. A follower does, since its bucket is served by then.
+    fn rules_out(&self, member: &MemberInfo) -> bool {
+        // A stranger may have the address. The node that has listed the members may answer through the holder of its directory.
+        let is_own = |holding: &Holding| holding.node == member.node || member.state == MemberState::Replies;
+        self.listed == member.node && self.holding.as_ref().is_none_or(|it| it.is_missing && is_own(it))
+    }
+}
+
 /// Asks a member for its bucket, and then for the channel. Ends with `None` if it cannot be reached.
 #[derive(Debug)]
 struct RoleInquiry {
+    listed: NodeId,
     /// `None` once it has answered.
     asking: Option<Asking>,
     bucket: Option<String>,
@@ -185,7 +234,7 @@ impl RoleInquiry {
     fn new(member: &MemberInfo, locator: &Locator) -> RoleInquiry {
         let peer = Peer::at(member.addresses.clone());
         let asking = Some(Asking::new(&peer, &locator.wanted.name, Request::Bucket));
-        RoleInquiry { asking, bucket: None, inquiry: locator.inquiry(peer) }
+        RoleInquiry { listed: member.node, asking, bucket: None, inquiry: locator.inquiry(peer) }
     }
 }
 
@@ -200,13 +249,17 @@ impl Task for RoleInquiry {
                 self.bucket = Some(status.url.clone());
                 // A follower would only refuse the next request.
                 if status.role == BucketRole::Follower {
-                    return Poll::Ready(Some(Role { bucket: self.bucket.take(), holding: None }));
+                    return Poll::Ready(Some(Role {
+                        listed: self.listed,
+                        bucket: self.bucket.take(),
+                        holding: None,
+                    }));
                 }
             }
         }
         // A member that falls silent now counts as one that serves no channels, since it may have this one.
         let holding = ready!(self.inquiry.poll(cx)).ok();
-        Poll::Ready(Some(Role { bucket: self.bucket.take(), holding }))
+        Poll::Ready(Some(Role { listed: self.listed, bucket: self.bucket.take(), holding }))
     }
 }
 

@@ -5,19 +5,25 @@ use std::fmt::Write;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Weak;
 use std::time::Duration;
 
-use netchan_proto::NodeId;
-use netchan_proto::members::Members;
+use netchan_proto::members::{KnownNode, Members};
+use netchan_proto::{Instant, NodeId};
 use netchan_store::ClusterFile;
 
 use crate::core::cluster::Cluster;
+use crate::driver::waiting::pause;
 use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::Error;
 use crate::target::Remote;
 
 /// The least time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
+/// The time that the members of the earlier run get to answer. Otherwise each restart would read the notices of retirement.
+const MEETING_TIME: Duration = Duration::from_secs(10);
+/// The pause between two readings of these notices. Clients read them too, so a retired node does no harm while it is still listed.
+const NOTICE_PAUSE: Duration = Duration::from_secs(3600);
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// The seeds of the settings, or else those with which this machine's member has run last.
@@ -31,32 +37,70 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 }
 
-/// Recalls the members of the earlier run, and keeps the file up to date until this node leaves. `seeds` are those of the settings.
+/// Recalls the members of the earlier run. `seeds` are those of the settings. Blocks.
+pub(super) fn recall(members: &mut Members, now: Instant, dir: &Path, seeds: &[Remote]) {
+    let text = ClusterFile::Members.read(dir);
+    let lines = text.lines().filter_map(|line| line.split_once(' '));
+    let is_seed = |(_, address): (_, &str)| address.parse().is_ok_and(|address| seeds.contains(&address));
+    // The node was moved to another cluster, and would unite the two.
+    if !seeds.is_empty() && !lines.clone().any(is_seed) {
+        return;
+    }
+    let nodes: Vec<(NodeId, SocketAddr)> =
+        lines.filter_map(|(node, address)| Some((node.parse().ok()?, address.parse().ok()?))).collect();
+    members.recall(now, &nodes);
+    // The files of earlier releases have only these lines.
+    let unnamed =
+        nodes.into_iter().rev().map(|(node, address)| KnownNode { node, address, name: String::new() });
+    members.add_known(now, unnamed.chain(text.lines().filter_map(KnownNode::parse)));
+}
+
+/// Forgets the absent nodes that have retired, until this node leaves. Short-lived hosts would add up otherwise.
+pub(super) async fn forget_retired<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Cluster) {
+    let has_absent = |members: &Members| members.absent().next().is_some();
+    let timer = || node.upgrade().map(|runtime| runtime.runtime().timer());
+    while next_change(&cluster, &false, has_absent).await.is_some() {
+        let Some(meeting) = timer() else { return };
+        pause(meeting, MEETING_TIME).await;
+        if cluster.has_left() || !cluster.with(|members, _| has_absent(members)) {
+            continue;
+        }
+        let Some(runtime) = node.upgrade() else { return };
+        let notices = runtime.retirements().await;
+        drop(runtime);
+        cluster.with(|members, _| members.forget_absent(|node| notices.has_ended(node)));
+        cluster.wake_waiting();
+        let Some(resting) = timer() else { return };
+        pause(resting, NOTICE_PAUSE).await;
+    }
+}
+
+/// Keeps the file up to date until this node leaves. `seeds` are those of the settings.
 pub(super) async fn remember_members<Rt: Runtime>(
     cluster: Cluster,
     dir: PathBuf,
     seeds: Vec<Remote>,
     mut timer: Rt::Timer,
 ) {
-    let path = dir.clone();
-    let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&path)).await;
-    let mut nodes = parse(&text.unwrap_or_default(), &seeds);
-    cluster.with(|members, now| members.recall(now, &nodes));
     let sorted = |members: &Members| {
         let mut nodes = members.to_remember();
         nodes.sort_unstable();
-        nodes
+        (nodes, members.known())
     };
     // The first write also brings the seeds up to date.
-    nodes.clear();
-    while let Some(changed) = next_change(&cluster, &nodes, sorted).await {
-        nodes = changed;
+    let mut saved = (Vec::new(), Vec::new());
+    while let Some(changed) = next_change(&cluster, &saved, sorted).await {
+        saved = changed;
+        let (nodes, known) = &saved;
         let mut text = String::new();
         for seed in &seeds {
             let _ = writeln!(text, "seed {seed}");
         }
-        for (node, address) in &nodes {
+        for (node, address) in nodes {
             let _ = writeln!(text, "{node} {address}");
+        }
+        for node in known {
+            let _ = writeln!(text, "{node}");
         }
         save::<Rt>(ClusterFile::Members, &dir, text).await;
         let until = timer.now().plus(WRITE_PAUSE);
@@ -98,16 +142,6 @@ pub(super) async fn next_change<T: PartialEq>(
         false => Some(look(members)).filter(|found| found != known).map(Some),
     };
     poll_fn(|cx| cluster.poll(cx, changed)).await
-}
-
-/// The members in the file. There are none if it names none of the `seeds`: the node was moved to another cluster, and would unite the two.
-fn parse(text: &str, seeds: &[Remote]) -> Vec<(NodeId, SocketAddr)> {
-    let lines = text.lines().filter_map(|line| line.split_once(' '));
-    let is_seed = |(_, address): (_, &str)| address.parse().is_ok_and(|address| seeds.contains(&address));
-    if !seeds.is_empty() && !lines.clone().any(is_seed) {
-        return Vec::new();
-    }
-    lines.filter_map(|(node, address)| Some((node.parse().ok()?, address.parse().ok()?))).collect()
 }
 
 async fn save<Rt: Runtime>(file: ClusterFile, dir: &Path, text: String) {

@@ -1,12 +1,12 @@
-//! Decides whether the collectors and groups that a retiring node waits for have all that they read (NC-HST-022).
+//! Decides whether all records of a retiring node have been read, by every cursor and group (NC-HST-022).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use netchan_proto::wire::{Cursors, Reply, Request};
-use netchan_proto::{ChannelName, CursorName, LogInfo, Pattern, retirement};
+use netchan_proto::{ChannelName, CursorName, LogInfo, Pattern, Position, retirement};
 
-use crate::client::jobs::pool::selection::Selection;
+use crate::client::jobs::pool::selection::{Selection, jobs_of};
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::target::{meant_by, parse_pattern};
@@ -31,6 +31,22 @@ impl Collector {
         };
         Ok(Collector { cursor: CursorName::new(cursor)?, reads })
     }
+
+    /// Returns true if it is one of the `groups`, and takes no jobs from this channel although that matches.
+    fn passes_over(&self, name: &ChannelName, groups: &BTreeSet<CursorName>) -> bool {
+        groups.contains(&self.cursor) && !Selection::Pattern(self.reads.clone()).has_jobs(name)
+    }
+}
+
+/// The cursors of one channel.
+type Positions = BTreeMap<CursorName, Option<Position>>;
+
+/// The cursors of this machine.
+#[derive(Default)]
+struct Stored {
+    positions: BTreeMap<ChannelName, Positions>,
+    /// The names of those that are groups of workers.
+    groups: BTreeSet<CursorName>,
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
@@ -44,48 +60,84 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if !logs.is_empty() && !logs.iter().any(|log| is_meant(&log.name)) {
             return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {pattern}")));
         }
-        let (mut positions, mut groups) = (BTreeMap::new(), BTreeSet::new());
+        let Stored { positions, groups } = self.stored_cursors().await?;
+        let matchers: Vec<_> = collectors.iter().map(|it| (it, meant_by(&it.reads))).collect();
+        let is_selected =
+            |name: &ChannelName| is_meant(name) || matchers.iter().any(|(_, matches)| matches(name));
+        let selected: BTreeSet<_> =
+            logs.iter().filter(|log| is_selected(&log.name)).map(|log| log.name.base()).collect();
+        // The results and dead jobs of a channel go with the disk too, whatever the pattern says.
+        let is_covered = |name: &ChannelName| {
+            is_selected(name)
+                || std::iter::successors(jobs_of(name), jobs_of).any(|jobs| selected.contains(&jobs))
+        };
+        let no_cursors = BTreeMap::new();
+        for log in logs {
+            if log.first >= log.next || log.name.as_str() == retirement::CHANNEL || !is_covered(&log.name) {
+                continue;
+            }
+            let named = matchers
+                .iter()
+                .filter(|(it, matches)| matches(&log.name) && !it.passes_over(&log.name, &groups));
+            let named: Vec<_> = named.map(|(it, _)| &it.cursor).collect();
+            check_log(log, &named, positions.get(&log.name).unwrap_or(&no_cursors))
+                .map_err(|error| error.of(&log.name))?;
+        }
+        Ok(())
+    }
+
+    async fn stored_cursors(self: &Arc<Self>) -> Result<Stored, Error> {
+        let mut stored = Stored::default();
         for request in [Request::Cursors, Request::Groups] {
             for page in
                 Arc::clone(self).request(request(Cursors { channel: None, after: None }), None).await?
             {
                 match page {
-                    Reply::Cursors(page) => positions.extend(
-                        page.cursors
-                            .into_iter()
-                            .map(|it| ((it.key.channel, it.key.cursor), it.position.only())),
-                    ),
-                    Reply::Groups(page) => groups.extend(page.groups.into_iter().map(|it| it.key.cursor)),
+                    Reply::Cursors(page) => {
+                        for it in page.cursors {
+                            let of_channel = stored.positions.entry(it.key.channel).or_default();
+                            of_channel.insert(it.key.cursor, it.position.only());
+                        }
+                    }
+                    Reply::Groups(page) => {
+                        stored.groups.extend(page.groups.into_iter().map(|it| it.key.cursor))
+                    }
                     _ => {}
                 }
             }
         }
-        let matchers: Vec<_> = collectors.iter().map(|it| (it, meant_by(&it.reads))).collect();
-        for log in logs.iter().filter(|log| log.first < log.next) {
-            let mut named = matchers.iter().filter(|(_, matches)| matches(&log.name)).peekable();
-            if named.peek().is_none() && is_meant(&log.name) && log.name.as_str() != retirement::CHANNEL {
-                let text = "the pattern of no cursor matches it, so nothing would collect it";
-                return Err(Error::new(ErrorKind::Config, text).of(&log.name));
-            }
-            for (Collector { cursor, reads }, _) in named {
-                let position = positions.get(&(log.name.clone(), cursor.clone())).copied().flatten();
-                let text = match position.filter(|position| position.log == log.id) {
-                    Some(position) if position.offset == log.next => continue,
-                    Some(position) => format!(
-                        "the cursor {cursor} is at offset {}, and the channel ends at {}",
-                        position.offset, log.next
-                    ),
-                    None if is_passed_over(&log.name, reads, groups.contains(cursor)) => continue,
-                    None => format!("no collector has read it with the cursor {cursor}"),
-                };
-                return Err(Error::new(ErrorKind::TimedOut, text).of(&log.name));
-            }
-        }
-        Ok(())
+        Ok(stored)
     }
 }
 
-/// Returns true if a channel matches a pattern, and is not read all the same.
-fn is_passed_over(name: &ChannelName, pattern: &Pattern, is_group: bool) -> bool {
-    name.as_str() == retirement::CHANNEL || (is_group && !Selection::Pattern(pattern.clone()).has_jobs(name))
+/// Succeeds if the log has a cursor, and if all its cursors and the `named` ones are at its end.
+fn check_log(log: &LogInfo, named: &[&CursorName], positions: &Positions) -> Result<(), Error> {
+    if named.is_empty() && positions.is_empty() {
+        return Err(match jobs_of(&log.name) {
+            Some(_) => Error::new(
+                ErrorKind::TimedOut,
+                "nobody has read these results or dead jobs; read them with a cursor, or delete the channel",
+            ),
+            None => Error::new(
+                ErrorKind::Config,
+                "the pattern of no cursor matches it, so nothing would collect it",
+            ),
+        });
+    }
+    for cursor in named.iter().copied().chain(positions.keys()) {
+        let mut text =
+            match positions.get(cursor).copied().flatten().filter(|position| position.log == log.id) {
+                Some(position) if position.offset == log.next => continue,
+                Some(position) => format!(
+                    "the cursor {cursor} is at offset {}, and the channel ends at {}",
+                    position.offset, log.next
+                ),
+                None => format!("no collector has read it with the cursor {cursor}"),
+            };
+        if !named.contains(&cursor) {
+            text.push_str("; delete that cursor if it is no longer needed");
+        }
+        return Err(Error::new(ErrorKind::TimedOut, text));
+    }
+    Ok(())
 }

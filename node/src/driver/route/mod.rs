@@ -13,7 +13,7 @@ use netchan_proto::{ChannelName, CursorName, Partitions, Side};
 use self::finder::Finder;
 pub(crate) use self::roster::Roster;
 use crate::client::chosen_log::ChosenLog;
-use crate::client::locate::{ByName, Locate, Located, Locator, SameMember, Vacancy};
+use crate::client::locate::{ByName, Chosen, Locate, Located, Locator, SameMember, Vacancy, may_be_on};
 use crate::client::request::PendingRequest;
 use crate::core::groups::DEFAULT_GROUP;
 use crate::driver::client_driver::drive;
@@ -63,6 +63,7 @@ impl<Rt: Runtime> Destination<Rt> {
                 Way::following(&runtime, remote, name, &chosen).await
             }
             Wish::Node | Wish::Receive(_) => Way::Node(remote, None),
+            Wish::Send(name) if remote.is_some() => Way::following(&runtime, remote, name, &chosen).await,
             Wish::Send(name) => {
                 // Of several holders, it takes the one that workers choose.
                 let wanted = ByName {
@@ -72,9 +73,15 @@ impl<Rt: Runtime> Destination<Rt> {
                 };
                 let (finder, mut vacancy) =
                     (Finder::new(&runtime, Locator::new(wanted, &chosen)), Vacancy::default());
-                match remote.is_none() && finder.search(move |cx, locator| vacancy.poll(cx, locator)).await? {
-                    true => Way::Found(finder),
-                    false => Way::following(&runtime, remote, name, &chosen).await,
+                match finder.search(move |cx, locator| vacancy.poll(cx, locator)).await? {
+                    Chosen::Member => Way::Found(finder),
+                    Chosen::Here { unanswered } => {
+                        // A second channel here would hide that member's for good.
+                        if let Some(error) = may_be_on(&runtime.still_missing(unanswered).await) {
+                            return Err(error.of(&name));
+                        }
+                        Way::following(&runtime, None, name, &chosen).await
+                    }
                 }
             }
         };

@@ -43,7 +43,7 @@ fn is_partitioned(error: Option<ErrorFrame>, count: u64) {
 }
 
 fn names(node: &TestNode) -> Vec<String> {
-    node.store.list(None, "", 100).iter().map(|info| info.name.to_string()).collect()
+    node.store.list(None, "", 100).unwrap().iter().map(|info| info.name.to_string()).collect()
 }
 
 /// NC-PRT-006, NC-PRT-007

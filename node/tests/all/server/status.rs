@@ -308,7 +308,7 @@ fn status_reports_channels_disk_space_and_failures() {
     node.fill(&log, 5, true);
     let told = counters();
     assert_eq!((told.channels(), told.logs_open()), (Some(2), Some(2)));
-    let listed: u64 = node.store.list(None, "", 10).iter().map(|info| info.bytes).sum();
+    let listed: u64 = node.store.list(None, "", 10).unwrap().iter().map(|info| info.bytes).sum();
     assert_eq!(told.bytes_on_disk(), Some(listed));
     assert!(told.volume_total() > Some(0) && told.volume_free() <= told.volume_total());
     assert_eq!(told.logs_failed(), Some(0));

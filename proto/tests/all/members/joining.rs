@@ -178,7 +178,12 @@ fn nodes_that_are_gone_are_listed_with_what_became_of_them() {
     let nodes: Vec<_> = net.node(1).nodes().map(|(member, standing, _)| (member.node, standing)).collect();
     assert_eq!(nodes, [(id(2), Standing::Failed), (id(3), Standing::Left)]);
     net.run(SECOND * 25 * 3600);
-    assert_eq!(net.node(1).nodes().count(), 0, "after a day they are forgotten");
+    assert_eq!(net.node(1).nodes().count(), 0, "after a day they are no peers");
+    // NC-MEM-038
+    let absent = |net: &mut Net| Vec::from_iter(net.node(1).absent().map(|(known, _)| known.name.clone()));
+    assert_eq!(absent(&mut net), ["n2", "n3"]);
+    net.node(1).forget_absent(|node| node == id(2));
+    assert_eq!(absent(&mut net), ["n3"]);
 }
 
 #[test]

@@ -379,7 +379,8 @@ impl Ledger {
     /// Upkeep may open, trim and close a log in one step.
     fn look_at_closed(&mut self, index: usize, store: &Store) {
         let History { name, first, options, .. } = &self.logs[index];
-        let info = store.list_where(None, 1, |it| it == name).pop().filter(|info| info.first.0 > *first);
+        let info = store.list_where(None, 1, |it| it == name).pop().and_then(|(_, info)| info.ok());
+        let info = info.filter(|info| info.first.0 > *first);
         if let Some((info, options)) = info.zip(*options) {
             self.judge_trim(index, store, info.first.0, info.bytes, [options; 2]);
             self.logs[index].begin_at(info.first.0);

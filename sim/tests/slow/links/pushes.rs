@@ -194,8 +194,10 @@ fn retire_waits_for_each_cursor_only_in_the_channels_that_it_reads() {
             let retired = node.retire(pattern, cursors, 10 * SECOND);
             async { retired.await.map_err(|error| error.kind()) }
         };
-        assert_eq!(retire("jobs*", &["workers"]).await, Ok(()));
+        assert_eq!(retire("jobs*", &["workers"]).await, Err(ErrorKind::TimedOut));
         assert_eq!(node.info("jobs.dead").await.unwrap().records(), 1);
+        node.push("jobs.*", at_hub("h/")).cursor("dead").follow(false).run().await.unwrap();
+        assert_eq!(retire("jobs*", &["workers"]).await, Ok(()));
         assert_eq!(retire("**", &["workers=jobs*"]).await, Err(ErrorKind::Config));
         assert_eq!(retire("**", &["workers=jobs*", "hub=c*"]).await, Err(ErrorKind::TimedOut));
         assert_eq!(retire("jobs*", &["workers", "hub=c*"]).await, Err(ErrorKind::TimedOut));

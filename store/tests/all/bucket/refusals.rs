@@ -101,7 +101,7 @@ fn the_changes_of_a_drill_do_not_enter_the_backup() {
     let changes: [fn(&Store); 3] = [
         |store| drop(store.state().put(b"k", b"v")),
         |store| drop(send(store, 2..3)),
-        |store| store.delete(&store.list(None, "", 1)[0].name).unwrap(),
+        |store| store.delete(&store.list(None, "", 1).unwrap()[0].name).unwrap(),
     ];
     for change in changes {
         let (_, bucket, _) = backed_up(2);

@@ -245,7 +245,7 @@ impl World<'_> {
             store => store.unwrap(),
         };
         for (index, told) in self.told.iter().enumerate() {
-            let listed = store.list(None, channel(index).as_str(), 1).pop();
+            let listed = store.list(None, channel(index).as_str(), 1).ok().and_then(|mut infos| infos.pop());
             match store.open_existing(&channel(index)) {
                 // A read-only disk cannot finish the creation of a channel. That may follow a deletion which reported a failure.
                 Err(StoreError::Io { action: "creating a segment in", .. })

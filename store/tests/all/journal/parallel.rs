@@ -74,7 +74,7 @@ fn a_list_recovers_many_logs_at_a_time_and_one_for_monitoring_none() {
     let meeting = Arc::default();
     let store = open(&disk.fork(1), &meeting);
     assert_eq!(store.list_ready().len(), 0);
-    assert_eq!(meeting.must_happen_in(|| store.list(None, "", usize::MAX)).len(), CHANNELS);
+    assert_eq!(meeting.must_happen_in(|| store.list(None, "", usize::MAX).unwrap()).len(), CHANNELS);
     assert_eq!(store.list_ready().len(), CHANNELS);
 }
 

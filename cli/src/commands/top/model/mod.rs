@@ -172,7 +172,7 @@ impl Model {
             (Some(_), _) if !same => Some("another node has this address now".to_owned()),
             (Some(_), _) if !runs_on => Some("the node was restarted".to_owned()),
             (Some(_), Some(_)) => Some("reconnected".to_owned()),
-            _ => None,
+            _ => sample.unreadable.as_ref().map(ToString::to_string),
         };
         if let Some(what) = notice {
             self.notice = Some(Notice { what, at: sample.taken });

@@ -43,6 +43,11 @@ impl Selection {
     }
 }
 
+/// The channel whose results or dead jobs this one has, if it has such a name.
+pub(crate) fn jobs_of(output: &ChannelName) -> Option<ChannelName> {
+    ChannelName::new(OUTPUTS.iter().find_map(|ending| output.as_str().strip_suffix(ending))?).ok()
+}
+
 impl fmt::Display for Selection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

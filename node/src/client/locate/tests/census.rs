@@ -43,6 +43,16 @@ fn all_nodes_are_listed_and_this_machines_without_an_address() {
     }
 }
 
+// NC-ALL-012
+#[test]
+fn a_node_that_is_down_is_listed_if_any_member_knows_it() {
+    let mut world = World::member(4);
+    world.nodes[..3].iter_mut().for_each(|node| node.is_new = true);
+    world.nodes[4].mood = Mood::Off;
+    world.nodes[4].state = MemberState::Failed;
+    assert_eq!(look(&mut world, &mut census()), Ok("0 1 2 3 4?".into()));
+}
+
 #[test]
 fn only_a_guest_goes_on_without_a_node_on_its_machine() {
     let mut world = World::guest(2);

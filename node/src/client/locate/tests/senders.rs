@@ -11,8 +11,13 @@ fn sender() -> Locator {
 /// The member that is chosen, or 0 if this machine has the channel or is to create it.
 fn choose_with(world: &mut World, locator: &mut Locator) -> Result<u8, String> {
     let mut vacancy = Vacancy::default();
-    let is_member = world.run(|cx| vacancy.poll(cx, locator)).map_err(|error| error.to_string())?;
-    assert_eq!(locator.chosen.get().is_some(), is_member);
+    let chosen = world.run(|cx| vacancy.poll(cx, locator)).map_err(|error| error.to_string())?;
+    assert_eq!(locator.chosen.get().is_some(), matches!(chosen, Chosen::Member));
+    if let Chosen::Here { unanswered } = chosen
+        && let Some(error) = may_be_on(&unanswered)
+    {
+        return Err(error.to_string());
+    }
     Ok(locator.place.as_ref().map_or(0, number_of))
 }
 
@@ -59,11 +64,37 @@ fn a_sender_creates_no_channel_on_a_member_that_is_wrongly_listed_with_it() {
     assert_fails(choose_with(&mut world, &mut locator), false, "another node has taken the address");
 }
 
+// NC-MEM-077
 #[test]
-fn a_frozen_member_delays_a_new_channel_by_two_seconds() {
+fn a_sender_creates_nothing_while_a_member_has_not_answered() {
+    let (alive, failed, left) = (MemberState::Alive, MemberState::Failed, MemberState::Left);
+    for (mood, state) in [(Mood::Frozen, alive), (Mood::Down, alive), (Mood::Off, failed), (Mood::Down, left)]
+    {
+        let mut world = World::member(2);
+        world.nodes[1].mood = mood;
+        world.nodes[1].state = state;
+        assert_fails(choose(&mut world), false, "may be on node1");
+        assert!(world.now < 3000);
+        assert_eq!(choose(&mut world.holding(&[2])), Ok(2));
+    }
     let mut world = World::member(2);
-    world.nodes[1].mood = Mood::Frozen;
-    assert_eq!((choose(&mut world), world.now / 1000), (Ok(0), 2));
+    world.nodes[0].lists_all = false;
+    assert_fails(choose(&mut world), false, "not now");
+}
+
+// NC-MEM-077
+#[test]
+fn a_sender_asks_the_remembered_members_while_that_of_its_machine_is_not_running() {
+    let stopped = || {
+        let mut world = World::guest(2);
+        world.nodes[0].cluster = None;
+        world
+    };
+    assert_eq!(choose(&mut stopped()), Ok(0));
+    assert_eq!(choose(&mut stopped().holding(&[2])), Ok(2));
+    let mut world = stopped();
+    world.nodes[1].id = id(9);
+    assert_fails(choose(&mut world), false, "which is down");
 }
 
 #[test]
@@ -85,7 +116,11 @@ fn a_sender_waits_for_the_next_owner_also_while_nobody_speaks_for_the_bucket() {
         let mut world = with_vacancy();
         world.after(5000, |world| world.nodes[2].mood = Mood::Down);
         world.after(9000, move |world| (world.nodes[2].mood, world.nodes[2].log) = (Mood::Serves, log_there));
-        assert_eq!(choose(&mut world), Ok(if log_there.is_some() { 2 } else { 0 }));
+        match log_there {
+            Some(_) => assert_eq!(choose(&mut world), Ok(2)),
+            // Nothing shows that the member which is down had no other channels than those of the bucket.
+            None => assert_fails(choose(&mut world), false, "may be on node1"),
+        }
         assert!(world.now >= 9000);
     }
 }

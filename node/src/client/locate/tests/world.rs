@@ -72,6 +72,8 @@ pub(super) struct Node {
     pub(super) dead_address: Option<SocketAddr>,
     /// If not, it lists only holders.
     pub(super) lists_all: bool,
+    /// It has joined after the nodes that are not running had stopped.
+    pub(super) is_new: bool,
 }
 
 type Change = Box<dyn FnOnce(&mut World)>;
@@ -108,6 +110,7 @@ impl World {
             has_partitions: false,
             dead_address: None,
             lists_all: true,
+            is_new: false,
         };
         let (has_storage, has_data_dir, has_store, is_member) = (true, true, true, true);
         World {
@@ -280,7 +283,8 @@ impl World {
         let is_listed = |(number, node): &(usize, &Node)| {
             let is_holder = node.is_listed_holder.unwrap_or(node.log.is_some());
             let has_answered = |waited| is_holder && (*number == asked || waited >= node.answer_time);
-            node.cluster == cluster && waited.is_none_or(has_answered)
+            let is_known = node.state.is_running() || !self.nodes[asked].is_new;
+            node.cluster == cluster && is_known && waited.is_none_or(has_answered)
         };
         let info = |(number, node): (usize, &Node)| MemberInfo {
             node: node.id,

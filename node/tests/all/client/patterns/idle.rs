@@ -181,7 +181,7 @@ fn each_record_comes_once_through_cuts_pauses_deletions_and_new_receivers() {
             by_channel(&got)
                 .into_iter()
                 .for_each(|(channel, offsets)| received.entry(channel).or_default().extend(offsets));
-            for info in node.store.list(None, "", usize::MAX) {
+            for info in node.store.list(None, "", usize::MAX).unwrap() {
                 let sent = (0..info.next.0).collect();
                 assert_eq!(
                     received.get(info.name.as_str()),

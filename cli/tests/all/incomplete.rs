@@ -1,0 +1,157 @@
+//! A channel that cannot be opened, or a member that is down, does not count as absent.
+
+use std::fs;
+
+use crate::damage::segment;
+use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
+
+#[track_caller]
+fn assert_fails(output: Output, words: &str) -> Output {
+    let output = output.code(1);
+    assert!(output.stderr.contains(words), "{}", output.stderr);
+    output
+}
+
+// NC-STR-060, NC-HST-022
+#[test]
+fn commands_name_a_channel_that_cannot_be_opened_and_fail() {
+    let dir = TestDir::new();
+    for name in ["logs/a", "logs/b", "logs/c", "logs/d"] {
+        dir.send(name, "{\"id\":1}\n");
+    }
+    for name in ["logs/a", "logs/c"] {
+        fs::copy(segment(&dir, "logs/b"), segment(&dir, name)).unwrap();
+    }
+    let (_hub, hub) = dir.serve("--data-dir hub");
+    let check = |prefix: &str| {
+        let listed = assert_fails(dir.run("ls --json"), "logs/a cannot be opened");
+        assert!(listed.stderr.contains("logs/c cannot be opened") && listed.lines().len() == 2);
+        assert_eq!(dir.run("ls logs/*b --json").success().lines().len(), 1);
+        assert_fails(dir.run(&format!("copy logs/* {hub}/{prefix}/")), "logs/a cannot be opened");
+        assert_eq!(dir.run(&format!("ls {hub}/{prefix}/ --json")).success().lines().len(), 2);
+        for command in [
+            "recv logs/* --from earliest --no-follow --cursor archive",
+            "retire logs/* --cursor archive --wait 0s",
+            "work logs/* --no-follow -- true",
+            "load logs/* db --key-field id",
+            "set logs/* --keep-age 1d",
+            "top --once --interval 100ms",
+        ] {
+            let said = dir.run(command).code(1).stderr;
+            assert!(said.contains("logs/a") || said.contains("logs/c"), "{command}: {said}");
+        }
+        for output in ["logs/b.results", "logs/d.results"] {
+            dir.run(&format!("rm {output} --yes"));
+        }
+    };
+    check("direct");
+    let _node = dir.serve("");
+    check("served");
+
+    let mut push = dir.spawn(&format!("copy logs/* {hub}/following/ --follow"));
+    push.wait_for_line("logs/c cannot be opened");
+    dir.run(&format!("recv {hub}/following/logs/d --from earliest --count 1")).success();
+}
+
+/// Nodes whose data directories have their names. The token keeps out the nodes of other tests.
+struct Cluster {
+    dir: TestDir,
+    token: String,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let dir = TestDir::new();
+        Cluster { token: format!("--token {}", dir.path("token").display()), dir }
+    }
+
+    fn serve(&self, name: &str, more: &str) -> (Process, String) {
+        self.dir.serve(&format!("--data-dir {name} --name {name} {} {more}", self.token))
+    }
+
+    fn run(&self, command: &str) -> Output {
+        self.dir.run_with_stdin(&format!("{command} --data-dir hub {}", self.token), b"job\n")
+    }
+
+    /// Waits until the hub has saved that it knows the node, and lists it in this state.
+    fn wait_for(&self, name: &str, state: &str) {
+        wait_until(&format!("{name} to be listed as {state}"), || {
+            let saved = fs::read_to_string(self.dir.path("hub/members")).unwrap_or_default();
+            let listed = self.run("members").lines().join("\n");
+            (has_line_with(&saved, &["known", name]) && has_line_with(&listed, &[name, state])).then_some(())
+        });
+    }
+}
+
+// NC-MEM-038, NC-ALL-008
+#[test]
+fn a_member_is_down_until_it_retires_also_after_a_restart() {
+    let cluster = Cluster::new();
+    cluster.dir.send("app --data-dir hub", "hub\n");
+    let (hub, seed) = cluster.serve("hub", "");
+    let (web1, _) = cluster.serve("web1", &format!("--join {seed}"));
+    cluster.wait_for("web1", "member");
+    drop((hub, web1));
+
+    let _hub = cluster.serve("hub", "");
+    let commands = ["recv app --all --from earliest --no-follow", "ls --all", "find a*"];
+    for command in commands {
+        assert!(!assert_fails(cluster.run(command), "web1").stdout.is_empty(), "{command}");
+    }
+    assert_fails(cluster.run("send new --in-cluster"), "may be on web1");
+
+    cluster.run("retire --gone web1").success();
+    for command in commands {
+        cluster.run(command).success();
+    }
+    assert_fails(cluster.run("send new --in-cluster"), "there is no channel new");
+    wait_until("the hub to forget the node", || {
+        let saved = fs::read_to_string(cluster.dir.path("hub/members")).unwrap_or_default();
+        (!saved.contains("web1")).then_some(())
+    });
+}
+
+// NC-MEM-077
+#[test]
+fn a_call_waits_for_the_member_that_may_have_its_channel() {
+    let cluster = Cluster::new();
+    let (hub, seed) = cluster.serve("hub", "");
+    let join = format!("--join {seed}");
+    cluster.dir.run("create jobs --data-dir web1").success();
+    let (web1, _) = cluster.serve("web1", &join);
+    cluster.wait_for("web1", "member");
+    web1.signal("TERM");
+    web1.wait().success();
+    cluster.wait_for("web1", "left");
+    assert_fails(cluster.run("call jobs --timeout 1s"), "may be on web1");
+
+    let (_web1, address) = cluster.serve("web1", &join);
+    let _worker = cluster.dir.spawn("work jobs --data-dir web1 -- cat");
+    assert_eq!(cluster.run("call jobs --timeout 3m").success().lines(), ["job"]);
+    cluster.wait_for("web1", "member");
+    wait_until("the hub to save the new address", || {
+        let saved = fs::read_to_string(cluster.dir.path("hub/members")).unwrap_or_default();
+        has_line_with(&saved, &["known", &address]).then_some(())
+    });
+    drop(hub);
+    assert_eq!(cluster.run("call jobs --timeout 3m").success().lines(), ["job"]);
+    assert!(cluster.run("ls --json").success().stdout.is_empty());
+}
+
+// NC-HST-022
+#[test]
+fn retire_waits_for_every_cursor_and_for_results_and_dead_jobs() {
+    let dir = TestDir::new();
+    dir.send("jobs", "good\nbad\n");
+    dir.run("cursor set jobs audit --from earliest").success();
+    dir.run("work jobs --no-follow --retries 0 -- grep good");
+    let retire = |pattern: &str| dir.run(&format!("retire {pattern} --cursor workers --wait 0s"));
+    for (unread, words) in
+        [("jobs", "the cursor audit"), ("jobs.dead", "jobs.dead"), ("jobs.results", "jobs.results")]
+    {
+        assert_fails(retire("**"), words);
+        assert_fails(retire("jobs"), words);
+        dir.run(&format!("recv {unread} --from earliest --no-follow --cursor audit")).success();
+    }
+    retire("**").success();
+}
