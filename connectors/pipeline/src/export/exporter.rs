@@ -106,12 +106,18 @@ impl Exporter {
     ///
     /// # Cancel safety
     /// Cancel safe.
-    pub async fn open_source(&self, node: &Node, selection: &Selection) -> Result<Source, netchan::Error> {
+    pub fn open_source<'a>(
+        &self,
+        node: &'a Node,
+        selection: &Selection,
+    ) -> impl Future<Output = Result<Source, netchan::Error>> + use<'a> {
         let mut selection = selection.clone();
         if self.has_position_file() {
             selection.start.get_or_insert(Start::Earliest);
         }
-        Source::open(node, &selection, self.saved_positions()).await
+        // A future that borrowed the exporter would not be `Send`.
+        let saved = self.saved_positions();
+        async move { Source::open(node, &selection, saved).await }
     }
 
     /// Writes the saved positions again before the first record. If that cannot be done, each run would repeat its first records.
