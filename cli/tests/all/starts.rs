@@ -148,6 +148,21 @@ fn a_place_in_a_channel_that_was_created_again_is_refused_with_one_advice() {
     assert_eq!(done.stderr.matches("delete at").count(), 1, "{}", done.stderr);
 }
 
+/// NC-CUR-040
+#[test]
+fn a_cursor_is_told_that_its_channel_was_created_again_without_partitions() {
+    let dir = TestDir::new();
+    let recv = || dir.run("recv x --no-follow --cursor c --from latest");
+    dir.run("create x --partitions 2").success();
+    recv().success();
+    dir.run("rm x --yes").success();
+    dir.run_with_stdin("send x --listen none", b"new\n").success();
+    let said = recv().code(1).stderr;
+    assert!(said.contains("the channel was created again"), "{said}");
+    dir.run("cursor reset x c --from earliest").success();
+    assert_eq!(recv().success().lines(), ["new"]);
+}
+
 #[test]
 fn a_quiet_run_of_a_pattern_reports_a_channel_that_was_created_again() {
     let dir = letters();

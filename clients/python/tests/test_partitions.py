@@ -118,3 +118,15 @@ def test_the_next_run_is_told_that_the_channel_was_created_again(api, node, targ
         api.Receiver(target, start=start, cursor=cursor, follow=False) as second,
     ):
         list(second)
+
+
+def test_a_cursor_is_told_that_the_channel_was_created_again_without_partitions(api, node, target):
+    fill(target, numbers(8), settings=FOUR)
+    api.Receiver(target, cursor="c").close()
+    node.command("rm", target, "--yes")
+    fill(target, numbers(2))
+    with (
+        pytest.raises(netchan.Refused, match="OTHER_LOG"),
+        api.Receiver(target, cursor="c", follow=False) as second,
+    ):
+        list(second)

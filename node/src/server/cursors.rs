@@ -3,7 +3,7 @@
 //! Owns where a new cursor begins, and how errors are reported. The rules for moving a cursor are the store's.
 
 use netchan_proto::wire::{
-    CursorCommit, CursorInfo, CursorSet, CursorTake, ErrorFrame, Reply, Request, StreamId,
+    CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, ErrorFrame, Reply, Request, StreamId,
 };
 use netchan_proto::{ChannelName, Positions, Start, Timestamp};
 use netchan_store::{CursorError, Cursors, Log, LogError, Store, StoreError};
@@ -91,6 +91,8 @@ fn take(
     let taken = match cursors.take(key, mine, None, now) {
         Err(CursorError::NoCursor(_)) if take.make && mine.is_none() => {
             let position = match store.open_existing(&key.channel).map_err(error_frame)? {
+                // A receiver by pattern finds the cursors of the partitions by itself.
+                Some(_) if !by_pattern && let Some(earlier) = position_in_partitions(cursors, key) => earlier,
                 Some(log) => {
                     let start = cursors.start_of_new(&log, &key.cursor, take.start, by_pattern);
                     cursors.resolve(&log, &start).map_err(|error| cursor_error_frame(error.into()))?
@@ -103,6 +105,13 @@ fn take(
         taken => taken,
     };
     taken.map_err(cursor_error_frame)
+}
+
+/// The position that a cursor of this name has in an earlier channel with partitions. A new cursor inherits it, so that its receiver
+/// learns that the channel was created again (NC-CUR-040).
+fn position_in_partitions(cursors: &Cursors, key: &CursorKey) -> Option<Positions> {
+    let first = CursorKey { channel: key.channel.with_partition(0).ok()?, cursor: key.cursor.clone() };
+    cursors.get(&first).map(|cursor| cursor.position).filter(|position| !position.is_empty())
 }
 
 /// Commits a position.
