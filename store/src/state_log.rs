@@ -101,7 +101,7 @@ struct Table {
     /// Bytes written since the last compaction.
     written: usize,
     is_compacting: bool,
-    /// The log was opened again after a failure, and may lack some of `values`.
+    /// The log has failed or refused a change, and may lack some of `values`.
     is_ahead: bool,
     is_closed: bool,
     cursors: CursorIndex,

@@ -11,13 +11,12 @@ use crate::log::{CloseNote, Log, Past};
 use crate::sync::locked;
 
 impl StateLog {
-    /// If the log has failed, makes a change in the table alone. It becomes durable with the next one that succeeds.
+    /// Makes a change in the table alone, because the log has failed or has no space. It becomes durable with the next one that succeeds.
     pub(super) fn change_after_failure(&self, decide: impl FnOnce(&Values<'_>) -> Change) {
         let mut table = locked(&self.table);
-        if self.log().poisoned().is_some() {
-            let (key, value) = decide(&Values(&table));
-            table.set(&key, value.as_deref());
-        }
+        let (key, value) = decide(&Values(&table));
+        table.set(&key, value.as_deref());
+        table.is_ahead = true;
     }
 
     /// Returns the log, once that has all changes in the table. Blocks on the disk only after a failure.
@@ -39,7 +38,8 @@ impl StateLog {
             *locked(&self.log) = log.clone();
             table.is_ahead = true;
         }
-        if table.is_ahead {
+        // A compaction may remove the segments that this would read.
+        if table.is_ahead && !table.is_compacting {
             catch_up(&log, table)?;
             table.is_ahead = false;
             // The changes that wait to be settled have offsets of the failed log.

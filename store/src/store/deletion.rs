@@ -87,12 +87,11 @@ impl Store {
             slot.meta = log.0.current_meta();
             (deletion.first, deletion.end) = (log.first(), Some(log.written()));
         }
-        let list = |deletion: &mut Deletion| {
-            let offset_of = |at: &Position| log.as_ref().map_or(at.offset, |log| log.0.resume_offset(at));
-            self.0.state.add_deletion(deletion, self.0.env.options.clock.now(), offset_of)
-        };
+        let offset_of = |at: &Position| log.as_ref().map_or(at.offset, |log| log.0.resume_offset(at));
+        let now = self.0.env.options.clock.now();
         // A full or failing disk must still delete.
-        let listed = if is_listed { Ok(()) } else { list(&mut deletion) };
+        let listed =
+            if is_listed { Ok(()) } else { self.0.state.add_deletion(&mut deletion, now, offset_of) };
 
         let (disk, id, name) = (&*self.0.env.disk, slot.meta.id, &slot.meta.name);
         if let Err(error) = directory::delete(disk, id, &self.0.entries) {
@@ -103,9 +102,8 @@ impl Store {
             return Err(error);
         }
         tracing::info!(channel = %name, %id, "deleted a channel");
-        if let Err(error) =
-            listed.or_else(|_| if deletion.number == 0 { list(&mut deletion) } else { Ok(()) })
-        {
+        // The deletion may have made room for its note.
+        if let Err(error) = listed.or_else(|_| self.0.state.sync()) {
             tracing::warn!(channel = %name, %error, "cannot note a deletion for the receivers that are away");
         }
         drop(log);

@@ -281,15 +281,17 @@ impl Ledger {
                         || self.deletions_since(machine, gone) < DELETIONS_THAT_DROP_ORPHANS)
             }
         };
-        // A restore takes back the note of a deletion, and a full disk deletes without one.
-        // One that a failing disk has not stored is lost if the node stops before it can be.
+        // A restore takes back the note of a deletion.
+        // One that a failing or full disk has not stored is lost if the node stops before it can be.
         let is_unstored = self.happened(gone, gone, |cause| *cause == Cause::Failed(machine, File::State))
             && self.happened(gone, gone.plus(RECOVERY), |cause| cause.is_absence_on(machine));
+        let had_no_room = self.happened(gone, gone, |cause| *cause == Cause::Fault(Fault::FullDisk, machine))
+            && self.happened(gone, now(), |cause| cause.is_absence_on(machine));
         is_told
             && !is_unstored
+            && !had_no_room
             && self.readers[&flow].began.is_some_and(|began| began < gone)
             && !self.is_undone(machine, gone, gone)
-            && !self.happened(gone, gone, |cause| *cause == Cause::Fault(Fault::FullDisk, machine))
     }
 
     pub(super) fn deletions_since(&self, machine: Machine, time: Instant) -> usize {
