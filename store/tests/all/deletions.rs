@@ -179,11 +179,11 @@ fn a_deletion_on_a_disk_without_a_free_byte_is_listed() {
     let (disk, clock) = (SimDisk::new(1), HandClock::default());
     let store = open_at(&disk, &clock);
     fill_three(&store, "a/1");
-    disk.set_full(true);
+    disk.set_capacity(0);
     (0..1_000).find(|_| store.state().put(b"key", &[0; 60_000]).is_err()).unwrap();
     store.delete(&name("a/1")).unwrap();
     assert_eq!(page(&store, "a/*", Some(Deletions::BEGINNING)).deletions.len(), 1);
-    disk.set_full(false);
+    disk.set_capacity(u64::MAX);
     store.state().put(b"key", b"kept").unwrap();
     disk.lose_all();
     assert_eq!(page(&open_at(&disk, &clock), "a/*", Some(Deletions::BEGINNING)).deletions.len(), 1);
