@@ -118,3 +118,37 @@ fn typed_workers_run_closures_and_futures_and_drain() {
     let results = node.receiver("numbers.results").from(Start::Earliest).typed::<u32>().encrypt(&key);
     assert_eq!(results.open().unwrap().map(|result| result.unwrap().value).collect::<Vec<_>>(), [9]);
 }
+
+/// NC-VAL-030
+#[test]
+fn a_result_is_refused_by_a_caller_with_other_fields() {
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Size {
+        width: u32,
+        height: u32,
+    }
+    #[derive(Debug, serde::Serialize, serde::Deserialize)]
+    struct Swapped {
+        height: u32,
+        width: u32,
+    }
+    let ((_dir, node), key) = (node_with(&[]), EncryptionKey::new([7; 32]));
+    let size = || Size { width: 1, height: 2 };
+    let sender = node.sender("sizes").typed::<Size>().encrypt(&key).open().unwrap();
+    let worker = node.worker("sizes").typed::<Size>().encrypt(&key).open().unwrap();
+    let running = thread::spawn(move || worker.run(1, move |_| Ok::<_, String>(size())));
+    assert_eq!(sender.call::<Size>(&size()).wait().unwrap(), size());
+    let refused = sender.call::<Swapped>(&size()).wait().unwrap_err();
+    assert!(refused.to_string().contains("other fields"), "{refused}");
+
+    // A stage may pass on the headers of its input.
+    sender.send_with(&size(), NewRecord::default().header("nc-shape", "00").header("own", "1")).unwrap();
+    sender.seal().unwrap();
+    running.join().unwrap().unwrap();
+    let results = || node.receiver("sizes.results").from(Start::Earliest);
+    assert_eq!(
+        results().typed::<Size>().encrypt(&key).open().unwrap().recv().unwrap().unwrap().value,
+        size()
+    );
+    assert!(results().typed::<Swapped>().encrypt(&key).open().unwrap().recv().is_err());
+}

@@ -2,20 +2,23 @@
 //!
 //! Every key that has a value has a record at or after the log's first offset. So a *pass*, which reads without a gap from there to an end
 //! that the log has had since, meets all of them. A key that it has not met is deleted.
+//!
+//! No record tells of a key that retention or a truncation removes. So a reader that follows *checks* the first offset now and then.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::wire::GapReason;
-use netchan_proto::{BorrowedRecord, ChannelName, Record, Start};
+use netchan_proto::{BorrowedRecord, ChannelName, Instant, Offset, Record, Start};
 
 use crate::api::Receiver;
 use crate::api::time_limit::RunInTime;
-use crate::driver::Runtime;
+use crate::driver::{Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -23,6 +26,9 @@ use crate::wake::lock;
 /// So many passes in a row may end at a gap before that is an error. The first one after a gap often does, because the node has sent far
 /// ahead of it, and a restart of the node may take another.
 const MAX_OVERTAKEN: u32 = 4;
+
+/// The time between two checks. Each takes a round trip, during which no record comes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A change of a map, which a [`MapReader`] returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,8 +45,8 @@ pub enum MapChange {
 /// Returns the changes that keep a program's own map equal to a channel. Made by [`open_map`](crate::ReceiverBuilder::open_map).
 ///
 /// A plain receiver of a channel that keeps the [latest](netchan_proto::Keys::Latest) records gets those again that the cleaning has moved,
-/// and a gap if it falls behind. This reader returns no moved record twice, and finds out which keys were deleted in a gap. For that it
-/// keeps all keys in memory. It leaves out records without a key.
+/// and a gap if it falls behind. This reader returns no moved record twice, and finds out which keys were deleted in a gap. A key whose last record
+/// retention or a truncation removes is deleted some seconds later. For that it keeps all keys in memory. It leaves out records without a key.
 ///
 /// # Examples
 /// ```
@@ -72,12 +78,18 @@ struct Reading<Rt: Runtime> {
     /// The number of the last pass that has begun.
     pass: u64,
     stage: Stage,
+    timer: Rt::Timer,
+    next_check: Instant,
+    /// The log's first offset at the last check.
+    checked: Offset,
 }
 
 /// A key that the program has a value for.
 struct Known {
     /// Tells the value from all others, and does not change with a move.
     value: u64,
+    /// That of its newest record.
+    offset: Offset,
     /// The last pass that has met the key.
     pass: u64,
 }
@@ -90,16 +102,27 @@ enum Stage {
     /// The pass is over, and has not met these keys.
     Deleting(Vec<Bytes>),
     Following,
+    /// The reader has asked for the first offset. It reads to the end before it judges, since the cleaning may have moved keys there.
+    Checking,
+    /// The log no longer has the records of these keys.
+    Expiring(Vec<Bytes>),
     /// Records are damaged, and any later map might lack them.
     Failed(Error),
 }
 
 impl<Rt: Runtime> MapReader<Rt> {
     /// `receiver` has to begin at the earliest record.
-    pub(super) fn new(receiver: Receiver<Rt>) -> MapReader<Rt> {
+    pub(super) fn new(receiver: Receiver<Rt>, timer: Rt::Timer) -> MapReader<Rt> {
         let name = receiver.name().clone();
-        let reading =
-            Reading { receiver, keys: BTreeMap::new(), pass: 0, stage: Stage::Passing { overtaken: 0 } };
+        let reading = Reading {
+            receiver,
+            keys: BTreeMap::new(),
+            pass: 0,
+            stage: Stage::Passing { overtaken: 0 },
+            next_check: timer.now().plus(CHECK_INTERVAL),
+            timer,
+            checked: Offset::ZERO,
+        };
         MapReader { name, reading: Arc::new(Mutex::new(reading)) }
     }
 
@@ -130,7 +153,14 @@ impl<Rt: Runtime> Reading<Rt> {
         loop {
             let is_passing = match &mut self.stage {
                 Stage::Passing { .. } => true,
-                Stage::Following => false,
+                Stage::Following | Stage::Checking => false,
+                Stage::Expiring(keys) => {
+                    let Some(key) = keys.pop() else {
+                        self.stage = Stage::Following;
+                        continue;
+                    };
+                    return Poll::Ready(Ok(Some(MapChange::Delete(key))));
+                }
                 Stage::Deleting(keys) => {
                     let Some(key) = keys.pop() else {
                         self.stage = Stage::Following;
@@ -140,8 +170,7 @@ impl<Rt: Runtime> Reading<Rt> {
                 }
                 Stage::Failed(error) => return Poll::Ready(Err(error.clone())),
             };
-            if is_passing && self.receiver.has_caught_up() {
-                self.end_pass();
+            if self.end_stage_if_caught_up() {
                 continue;
             }
             match self.receiver.poll_recv(cx) {
@@ -154,10 +183,41 @@ impl<Rt: Runtime> Reading<Rt> {
                 Poll::Ready(Ok(None)) => return Poll::Ready(Ok(None)),
                 Poll::Ready(Err(error)) => self.begin_pass_after(error)?,
                 // An empty channel or a filter may have brought it to the end without a record.
-                Poll::Pending if is_passing && self.receiver.has_caught_up() => {}
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending if self.end_stage_if_caught_up() => {}
+                Poll::Pending => ready!(self.poll_begin_check(cx)),
             }
         }
+    }
+
+    /// Returns true if a pass or a check has ended.
+    fn end_stage_if_caught_up(&mut self) -> bool {
+        match self.stage {
+            Stage::Passing { .. } if self.receiver.has_caught_up() => self.end_pass(),
+            Stage::Checking if self.receiver.has_caught_up() => self.end_check(),
+            _ => return false,
+        }
+        true
+    }
+
+    fn poll_begin_check(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let (Stage::Following, Some(position)) = (&self.stage, self.receiver.position()) else {
+            return Poll::Pending;
+        };
+        ready!(self.timer.poll((!self.keys.is_empty()).then_some(self.next_check), cx));
+        self.receiver.seek(Start::Resume(position));
+        self.stage = Stage::Checking;
+        Poll::Ready(())
+    }
+
+    fn end_check(&mut self) {
+        let first = self.receiver.oldest();
+        let mut gone = Vec::new();
+        if first != self.checked {
+            gone.extend(self.keys.extract_if(.., |_, known| known.offset < first).map(|(key, _)| key));
+        }
+        self.checked = first;
+        self.next_check = self.timer.now().plus(CHECK_INTERVAL);
+        self.stage = Stage::Expiring(gone);
     }
 
     /// Returns what the record changes.
@@ -168,7 +228,7 @@ impl<Rt: Runtime> Reading<Rt> {
         };
         // The record's own key would keep its whole batch in memory.
         let key = Bytes::copy_from_slice(key);
-        let before = self.keys.insert(key.clone(), Known { value, pass: self.pass });
+        let before = self.keys.insert(key.clone(), Known { value, offset: record.offset, pass: self.pass });
         let is_news = before.is_none_or(|before| before.value != value);
         is_news.then_some(MapChange::Put(key, record))
     }

@@ -374,6 +374,15 @@ impl<Rt: Runtime> Receiver<Rt> {
         self.driver().machine.has_caught_up()
     }
 
+    /// The offset of the log's oldest record when the receiver was opened, or at its last seek.
+    pub(super) fn oldest(&mut self) -> netchan_proto::Offset {
+        self.driver().machine.oldest()
+    }
+
+    pub(super) fn new_timer(&mut self) -> Rt::Timer {
+        self.driver().new_timer()
+    }
+
     /// Returns an event that has happened already. Unlike `poll_event`, it does not read the socket.
     pub(super) fn queued_event(&mut self) -> Option<Event> {
         self.driver().machine.poll_event()

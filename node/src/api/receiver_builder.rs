@@ -178,9 +178,6 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     ///
     /// A [`filter`](Self::filter) should test only the key. The reader would otherwise keep a value that a record has replaced which does not match.
     ///
-    /// It is meant for a channel that keeps only the latest record of each key. In any other, it keeps a key whose last record
-    /// retention or `truncate` removes after it was read.
-    ///
     /// # Errors
     /// Like [`open`](Self::open); [`ErrorKind::Config`] with another start, an end or a cursor, since the map would lack keys.
     ///
@@ -197,7 +194,11 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
             options.start = Start::Earliest;
             Ok(())
         });
-        Rt::try_run(async move { ReceiverBuilder(whole).opened().await.map(MapReader::new) })
+        Rt::try_run(async move {
+            let mut receiver = ReceiverBuilder(whole).opened().await?;
+            let timer = receiver.new_timer();
+            Ok(MapReader::new(receiver, timer))
+        })
     }
 
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {

@@ -181,6 +181,10 @@ impl<M: ConnectingMachine, Rt: Runtime> ClientDriver<M, Rt> {
         ClientDriver { machine, now: connection.timer.now(), connection }
     }
 
+    pub(crate) fn new_timer(&self) -> Rt::Timer {
+        self.connection.runtime.runtime().timer()
+    }
+
     /// Drives the machine until `found` returns something.
     pub(crate) fn poll_until<T>(
         &mut self,

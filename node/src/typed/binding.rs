@@ -3,7 +3,7 @@
 //! Callers, nodes and copies move values and add headers to them, without the key that encrypting them again would take. The
 //! headers are only hints: a wrong one leads to a binding with which the value does not decrypt.
 
-use netchan_proto::batch::known_headers::{CALL, DEADLINE, MOVED};
+use netchan_proto::batch::known_headers::{CALL, DEADLINE, MOVED, SHAPE};
 use netchan_proto::batch::record::Headers;
 use netchan_proto::{ChannelName, Pattern, RecordRef};
 
@@ -58,7 +58,9 @@ impl<'a> Binding<'a> {
         let mut headers = self.headers;
         take(&mut headers, CALL);
         take(&mut headers, DEADLINE);
-        headers.is_empty().then(|| Binding { headers, ..self.clone() })
+        let mut others = headers;
+        take(&mut others, SHAPE);
+        others.is_empty().then(|| Binding { headers, ..self.clone() })
     }
 
     /// NC-VAL-026

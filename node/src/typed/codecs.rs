@@ -8,6 +8,8 @@ use bytes::Bytes;
 #[cfg(any(feature = "messagepack", feature = "cbor"))]
 use netchan_proto::limits::MAX_NESTING;
 
+#[cfg(any(feature = "postcard", feature = "json"))]
+use super::survey::Survey;
 use super::{Codec, CodecError};
 
 /// Payloads as they are, for channels that only have transforms, or that should accept only senders and
@@ -52,7 +54,7 @@ fn left_over(left: usize) -> CodecError {
 
 #[cfg(any(feature = "postcard", feature = "json", feature = "messagepack", feature = "cbor"))]
 macro_rules! serde_codec {
-    ($(#[$doc:meta])* $codec:ident = $name:literal, $encode:expr, $decode:expr) => {
+    ($(#[$doc:meta])* $codec:ident = $name:literal, $encode:expr, $decode:expr $(, $more:item)?) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default)]
         pub struct $codec;
@@ -73,17 +75,18 @@ macro_rules! serde_codec {
                 let decode: fn(&[u8]) -> Result<T, CodecError> = $decode;
                 decode(bytes)
             }
+
+            $($more)?
         }
     };
 }
 
 #[cfg(feature = "postcard")]
 serde_codec! {
-    /// [postcard](https://postcard.jamesmunns.com/wire-format): compact and fast. Field names are not sent,
-    /// so both sides need
-    /// the same type. The depth of recursive types is not limited: do not use it for them if senders are not
-    /// trusted. Its name
-    /// is `postcard`.
+    /// [postcard](https://postcard.jamesmunns.com/wire-format): compact and fast. Its name is `postcard`.
+    ///
+    /// Field names are not sent, so both sides need the same type. A record gets a short header with a hash of them, and a reader with other
+    /// fields refuses it. The depth of recursive types is not limited: do not use it for them if senders are not trusted.
     Postcard = "postcard",
     |value, into| postcard::serialize_with_flavor(value, into).map_err(|error| not_encoded(&error)),
     |bytes| {
@@ -96,6 +99,11 @@ serde_codec! {
             Ok(_) => Err(left_over(left)),
             Err(error) => Err(not_decoded(&error)),
         }
+    },
+    #[inline]
+    fn shape(&self, value: &T) -> Result<Option<super::Shape>, CodecError> {
+        let Survey { shape: hash, has_parts, .. } = Survey::of(value, false)?;
+        Ok(Some(super::Shape { hash, has_parts }))
     }
 }
 
@@ -132,10 +140,30 @@ const NEEDS_DESCRIPTION: &str = "this type needs a codec that describes its valu
 serde_codec! {
     /// [JSON](https://www.rfc-editor.org/rfc/rfc8259): readable, and known to all languages. Its name is `json`.
     ///
-    /// NaN and infinite floats are stored as `null`, which only an `Option` can read.
+    /// JSON has no NaN and no infinite numbers, so a value with one is refused.
     Json = "json",
-    |value, into| serde_json::to_writer(into, value).map_err(CodecError::new),
+    |value, into| {
+        let mut has_null = false;
+        let mut serializer = serde_json::Serializer::with_formatter(into, NotingNull(&mut has_null));
+        value.serialize(&mut serializer).map_err(CodecError::new)?;
+        if has_null && Survey::of(value, true)?.has_non_finite {
+            return Err(CodecError::new("JSON has no NaN and no infinite numbers; use an Option for them"));
+        }
+        Ok(())
+    },
     |bytes| serde_json::from_slice(bytes).map_err(CodecError::new)
+}
+
+/// serde_json writes `null` for NaN, so only a value with that has to be searched for one.
+#[cfg(feature = "json")]
+struct NotingNull<'a>(&'a mut bool);
+
+#[cfg(feature = "json")]
+impl serde_json::ser::Formatter for NotingNull<'_> {
+    fn write_null<W: std::io::Write + ?Sized>(&mut self, writer: &mut W) -> std::io::Result<()> {
+        *self.0 = true;
+        writer.write_all(b"null")
+    }
 }
 
 #[cfg(feature = "messagepack")]

@@ -7,7 +7,10 @@ mod codecs;
 mod encryption;
 #[cfg(feature = "serde")]
 mod results;
+mod shapes;
 mod shorter;
+#[cfg(any(feature = "postcard", feature = "json"))]
+mod survey;
 
 use std::cell::Cell;
 use std::fmt;
@@ -30,6 +33,8 @@ pub use self::codecs::Postcard;
 pub use self::codecs::Raw;
 #[cfg(feature = "encryption")]
 pub use self::encryption::{Encryption, EncryptionKey};
+#[doc(hidden)]
+pub use self::shapes::Shape;
 pub use self::shorter::Lz4;
 #[cfg(feature = "zstd")]
 pub use self::shorter::Zstd;
@@ -79,6 +84,12 @@ pub trait Codec<T>: Send + Sync + 'static {
     /// # Errors
     /// Why the bytes are not a value.
     fn decode(&self, bytes: &Bytes) -> Result<T, CodecError>;
+
+    /// The value's shape, if its bytes would also decode as another type.
+    #[doc(hidden)]
+    fn shape(&self, _value: &T) -> Result<Option<Shape>, CodecError> {
+        Ok(None)
+    }
 }
 
 /// Changes the bytes of each value before they are sent, and changes them back after they are received.
@@ -203,13 +214,27 @@ pub struct ReceivedValue<T> {
 
 /// An encoded value, with the key and headers of its record.
 pub(crate) struct Coded {
-    payload: Vec<u8>,
+    parts: Parts,
+    /// It has the key.
     with: Option<NewRecord>,
+}
+
+/// The parts of a record that depend on its value.
+#[derive(Default)]
+struct Parts {
+    payload: Vec<u8>,
+    headers: Vec<u8>,
+}
+
+impl Parts {
+    fn with_key<'a>(&'a self, key: Option<&'a [u8]>) -> RecordRef<'a> {
+        RecordRef { payload: &self.payload, key, headers: &self.headers }
+    }
 }
 
 impl AsRecord for Coded {
     fn as_record(&self) -> RecordRef<'_> {
-        RecordRef { payload: &self.payload, ..beside(self.with.as_ref()) }
+        self.parts.with_key(beside(self.with.as_ref()).key)
     }
 }
 
@@ -219,7 +244,7 @@ fn beside(with: Option<&NewRecord>) -> RecordRef<'_> {
 
 thread_local! {
     /// Reused for encoding: allocating memory for each value would cost as much as encoding it.
-    static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+    static SCRATCH: Cell<Parts> = const { Cell::new(Parts { payload: Vec::new(), headers: Vec::new() }) };
 }
 
 /// Larger buffers are not kept for the next value.
@@ -233,6 +258,8 @@ struct Steps<T> {
     transforms: Arc<[Box<dyn Transform>]>,
     /// The other channels whose values the reader accepts.
     origins: Vec<Pattern>,
+    /// One of the transforms encrypts.
+    encrypts: bool,
 }
 
 /// The name of the codec or transform that failed, and its error.
@@ -256,7 +283,8 @@ impl<T: 'static> Form<T> {
         transforms: Vec<Box<dyn Transform>>,
         origins: Vec<Pattern>,
     ) -> Form<T> {
-        Form(Arc::new(Steps { codec, transforms: transforms.into(), origins }))
+        let encrypts = transforms.iter().any(|transform| transform.name() == ENCRYPTION);
+        Form(Arc::new(Steps { codec, transforms: transforms.into(), origins, encrypts }))
     }
 
     /// The same codec and transforms, for values of another type.
@@ -270,7 +298,8 @@ impl<T: 'static> Form<T> {
             let text = format!("the codec {name} is the program's own: encode and decode results yourself");
             Error::new(ErrorKind::Encode, text)
         })?;
-        Ok(Form(Arc::new(Steps { codec, transforms: Arc::clone(&self.0.transforms), origins: Vec::new() })))
+        let transforms = Arc::clone(&self.0.transforms);
+        Ok(Form(Arc::new(Steps { codec, transforms, origins: Vec::new(), encrypts: self.0.encrypts })))
     }
 
     /// The names of the codec and the transforms, as the channel stores them.
@@ -285,7 +314,7 @@ impl<T: 'static> Form<T> {
     }
 
     pub(crate) fn encrypts(&self) -> bool {
-        self.0.transforms.iter().any(|transform| transform.name() == ENCRYPTION)
+        self.0.encrypts
     }
 
     /// Returns true if the form encrypts, and cannot decrypt this record.
@@ -316,12 +345,13 @@ impl<T: 'static> Form<T> {
         channel: &ChannelName,
         send: impl FnOnce(RecordRef<'_>) -> Result<R, Error>,
     ) -> Result<R, Error> {
-        let mut bytes = SCRATCH.take();
-        bytes.clear();
-        let encoded = self.encode_into(value, beside(with), channel, &mut bytes);
-        let sent = encoded.and_then(|()| send(RecordRef { payload: &bytes, ..beside(with) }));
-        if bytes.capacity() <= MAX_SCRATCH {
-            SCRATCH.set(bytes);
+        let mut parts = SCRATCH.take();
+        parts.payload.clear();
+        parts.headers.clear();
+        let encoded = self.encode_into(value, beside(with), channel, &mut parts);
+        let sent = encoded.and_then(|()| send(parts.with_key(beside(with).key)));
+        if parts.payload.capacity() <= MAX_SCRATCH {
+            SCRATCH.set(parts);
         }
         sent
     }
@@ -333,9 +363,9 @@ impl<T: 'static> Form<T> {
         with: Option<NewRecord>,
         channel: &ChannelName,
     ) -> Result<Coded, Error> {
-        let mut payload = Vec::new();
-        self.encode_into(value, beside(with.as_ref()), channel, &mut payload)?;
-        Ok(Coded { payload, with })
+        let mut parts = Parts::default();
+        self.encode_into(value, beside(with.as_ref()), channel, &mut parts)?;
+        Ok(Coded { parts, with })
     }
 
     fn encode_into(
@@ -343,22 +373,33 @@ impl<T: 'static> Form<T> {
         value: &T,
         beside: RecordRef<'_>,
         channel: &ChannelName,
-        bytes: &mut Vec<u8>,
+        parts: &mut Parts,
     ) -> Result<(), Error> {
         if !beside.payload.is_empty() {
             let error = CodecError::new("the record for send_with must not have a payload");
             return Err(encode_error(channel, ("the channel", error)));
         }
-        self.apply(value, &Beside::of(channel, beside), bytes)
+        self.apply(value, &Beside::of(channel, beside), parts)
     }
 
     #[inline]
-    fn apply(&self, value: &T, beside: &Beside<'_>, bytes: &mut Vec<u8>) -> Result<(), Error> {
-        let Steps { codec, transforms, .. } = &*self.0;
-        let failed = |name, error| encode_error(beside.channel, (name, error));
-        codec.encode(value, bytes).map_err(|error| failed(codec.name(), error))?;
-        for transform in transforms.iter() {
-            transform.apply(beside, bytes).map_err(|error| failed(transform.name(), error))?;
+    fn apply(
+        &self,
+        value: &T,
+        beside: &Beside<'_>,
+        Parts { payload, headers }: &mut Parts,
+    ) -> Result<(), Error> {
+        let codec = &self.0.codec;
+        let failed = |failure| encode_error(beside.channel, failure);
+        codec.encode(value, payload).map_err(|error| failed((codec.name(), error)))?;
+        self.put_headers(value, beside.headers, headers).map_err(failed)?;
+        self.transform(&Beside { headers, ..*beside }, payload).map_err(failed)
+    }
+
+    #[inline]
+    fn transform(&self, beside: &Beside<'_>, bytes: &mut Vec<u8>) -> Result<(), Failure<'_>> {
+        for transform in self.0.transforms.iter() {
+            transform.apply(beside, bytes).map_err(|error| (transform.name(), error))?;
         }
         Ok(())
     }
@@ -375,6 +416,12 @@ impl<T: 'static> Form<T> {
             true => codec.decode(&record.payload),
             false => codec.decode(&self.restore(record, channel)?),
         };
+        let headers = record.as_ref().headers;
+        if let Ok(value) = &decoded
+            && !headers.is_empty()
+        {
+            self.check_shape(value, headers).map_err(|failure| decode_error(record, channel, failure))?;
+        }
         decoded.map_err(|error| decode_error(record, channel, (codec.name(), error)))
     }
 

@@ -4,7 +4,7 @@ use netchan_proto::groups::UNSTORED;
 use netchan_proto::{ChannelName, Record};
 
 use super::binding::split_labels;
-use super::{Beside, CodecError, Coded, ENCRYPTION, Form, decode_error};
+use super::{Beside, CodecError, Coded, ENCRYPTION, Form, Parts, decode_error};
 use crate::error::Error;
 
 /// Earlier builds can make and answer such a call, so its result keeps the binding that they use (NC-VAL-023).
@@ -21,13 +21,9 @@ impl<T: 'static> Form<T> {
         channel: &ChannelName,
     ) -> Result<Coded, Error> {
         let is_result = !is_bare_call(job, job.offset.0 < UNSTORED);
-        let mut payload = Vec::new();
-        self.apply(
-            result,
-            &Beside { channel, key: job.as_ref().key, headers: &[], is_result },
-            &mut payload,
-        )?;
-        Ok(Coded { payload, with: None })
+        let mut parts = Parts::default();
+        self.apply(result, &Beside { channel, key: job.as_ref().key, headers: &[], is_result }, &mut parts)?;
+        Ok(Coded { parts, with: None })
     }
 
     /// Decodes the answer to the `job` that a caller has sent to `channel`.
@@ -56,6 +52,8 @@ impl<T: 'static> Form<T> {
         let beside =
             Beside { channel, key: job.as_ref().key, headers, is_result: !is_bare_call(job, is_stored) };
         let bytes = self.undo(&answer.payload, &beside).map_err(failed)?;
-        codec.decode(&bytes).map_err(|error| failed((codec.name(), error)))
+        let result = codec.decode(&bytes).map_err(|error| failed((codec.name(), error)))?;
+        self.check_shape(&result, headers).map_err(failed)?;
+        Ok(result)
     }
 }

@@ -24,6 +24,8 @@ pub const CALL: &str = "call";
 pub const JOB_DELAY: &str = "job-delay";
 /// The header for the payload's MIME type.
 pub const CONTENT_TYPE: &str = "content-type";
+/// The header with a hash of the fields of a postcard value. Its name is short, since each such record has it.
+pub const SHAPE: &str = "nc-shape";
 
 /// The header of a record that deletes its key. Its value means nothing.
 pub const DELETED: &str = "netchan-deleted";

@@ -407,3 +407,70 @@ pub fn compressed_records_arrive_as_sent<S: TestRuntime, R: TestRuntime>() {
         receives::<S>(&mut late, 777, (777..1000).map(text));
     }
 }
+
+/// NC-VAL-030
+pub fn a_value_is_refused_by_a_reader_with_other_fields<S: TestRuntime, R: TestRuntime>() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Before {
+        Move { from: u32, to: u32 },
+        Stop,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum After {
+        Move { to: u32, from: u32 },
+        Stop,
+        Added,
+    }
+    let pair = Pair::<S, R>::start();
+    let key = EncryptionKey::new([7; 32]);
+    for (name, key) in [("clear", None), ("encrypted", Some(&key))] {
+        let mut sending = pair.server.sender(name).typed::<Before>();
+        let mut receiving = pair.client.receiver(pair.target(name)).from(Start::Earliest).typed::<After>();
+        if let Some(key) = key {
+            sending = sending.encrypt(key);
+            receiving = receiving.encrypt(key);
+        }
+        let log = sender(sending);
+        for value in [Before::Move { from: 1, to: 2 }, Before::Stop, Before::Stop] {
+            S::durable(&S::send_value(&log, &value).unwrap()).unwrap();
+        }
+        let mut reader = receiver(receiving);
+        let refused = R::recv_value(&mut reader).unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::Decode { offset: Offset(0) });
+        assert!(refused.to_string().contains("other fields"), "{refused}");
+        let [first, second] = [(); 2].map(|()| R::recv_value(&mut reader).unwrap().unwrap());
+        assert_eq!([first.value, second.value], [After::Stop, After::Stop]);
+        let shows_variant = first.record.headers().get("nc-shape") == second.record.headers().get("nc-shape");
+        assert_eq!(shows_variant, key.is_none());
+    }
+}
+
+/// It would be stored as `null`, and be read as `None` or not at all.
+pub fn json_refuses_nan<S: TestRuntime, R: TestRuntime>() {
+    let pair = Pair::<S, R>::start();
+    let log = sender(pair.server.sender("floats").typed_as::<Option<f64>>(Json));
+    let refused = S::send_value(&log, &Some(f64::NAN)).map(drop).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Encode);
+    S::durable(&S::send_value(&log, &None).unwrap()).unwrap();
+    let builder = pair.client.receiver(pair.target("floats")).from(Start::Earliest);
+    let first = R::recv_value(&mut receiver(builder.typed_as::<Option<f64>>(Json))).unwrap().unwrap();
+    assert_eq!((first.record.offset, first.value), (Offset(0), None));
+}
+
+/// NC-KEY-070
+pub fn a_map_reader_deletes_the_keys_that_a_truncation_removes<S: TestRuntime, R: TestRuntime>() {
+    use netchan_node::api::prelude::{Before, MapChange};
+
+    let pair = Pair::<S, R>::start();
+    let log = S::wait(|| pair.server.sender("map").open()).unwrap();
+    let put =
+        |key: &'static str| S::durable(&S::send(&log, NewRecord::new("value").key(key)).unwrap()).unwrap();
+    ["gone", "replaced", "replaced"].into_iter().for_each(put);
+    let mut reader = R::wait(|| pair.client.receiver(pair.target("map")).open_map()).unwrap();
+    let mut next = || R::wait(|| reader.next()).unwrap().unwrap();
+    while next() != MapChange::Complete {}
+    S::wait(|| pair.server.truncate("map", Before::Offset(Offset(2)))).unwrap();
+    assert_eq!(next(), MapChange::Delete("gone".into()));
+    put("marker");
+    assert!(matches!(next(), MapChange::Put(key, _) if key == "marker"));
+}

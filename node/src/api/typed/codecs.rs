@@ -23,8 +23,8 @@ macro_rules! codecs {
             /// Uses values of type `T`, encoded as [postcard](crate::typed::Postcard). It is the smallest and fastest codec, for
             /// types that never change. For all others use `json`, from the feature of that name.
             ///
-            /// Postcard stores neither names nor types. After any change of `T`, stored values fail to decode or decode
-            /// to wrong values. Types with the serde attributes `tag`, `untagged` or `skip_serializing_if` are sent, but cannot
+            /// After a change of its fields, `T` refuses the stored values with [`ErrorKind::Decode`](crate::ErrorKind::Decode).
+            /// An enum may gain variants at its end. Types with the serde attributes `tag`, `untagged` or `skip_serializing_if` are sent, but cannot
             /// be read.
             #[cfg(feature = "postcard")]
             pub fn typed<T>(self) -> TypedBuilder<$builder<Rt>, T>

@@ -141,6 +141,11 @@ impl ReceiverCore {
         self.subscription.receiver.has_caught_up()
     }
 
+    /// The offset of the log's oldest record when the receiver was opened, or at its last seek.
+    pub(crate) fn oldest(&self) -> netchan_proto::Offset {
+        self.subscription.receiver.oldest()
+    }
+
     /// The channel.
     pub fn name(&self) -> &ChannelName {
         self.subscription.name()

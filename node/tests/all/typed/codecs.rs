@@ -86,6 +86,16 @@ fn self_describing_codecs_write_field_names() {
 }
 
 #[test]
+fn json_refuses_floats_that_it_would_store_as_null() {
+    for float in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY] {
+        let refused = Json.encode(&Reading { values: vec![1.0, float], ..reading() }, &mut Vec::new());
+        assert!(refused.unwrap_err().to_string().contains("NaN"));
+        assert!(Json.encode(&Some(f64::from(float)), &mut Vec::new()).is_err());
+    }
+    Json.encode(&(None::<f64>, f64::MAX), &mut Vec::new()).unwrap();
+}
+
+#[test]
 fn postcard_says_in_words_why_it_fails() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Flat {

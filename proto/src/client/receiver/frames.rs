@@ -96,6 +96,9 @@ impl Receiver {
             self.has_position = true;
         }
         if opened.next >= opened.start {
+            if self.first_end == Offset::NONE {
+                self.oldest = opened.first;
+            }
             self.first_end = self.first_end.min(opened.next);
         }
         // A sealed channel reports its own end. If the end is before the start, TRUNCATED comes first and sets it.

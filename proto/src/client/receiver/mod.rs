@@ -84,6 +84,8 @@ pub struct Receiver {
     end_time: EndTime,
     /// The channel's end when the sender answered the first OPEN, or the last seek.
     first_end: Offset,
+    /// The log's first offset when it had that end.
+    oldest: Offset,
     /// True to grant credit for a batch that is larger than the window.
     allows_large_batch: bool,
     window_grows: bool,
@@ -128,6 +130,7 @@ impl Receiver {
             end_offset: Offset::NONE,
             end_time: EndTime::new(None),
             first_end: Offset::NONE,
+            oldest: Offset::ZERO,
             allows_large_batch: true,
             window_grows: false,
             partitions: None,
@@ -177,6 +180,12 @@ impl Receiver {
     #[doc(hidden)]
     pub fn has_caught_up(&self) -> bool {
         self.rollback == Rollback::No && self.position.offset >= self.first_end
+    }
+
+    /// The offset of the log's oldest record when the receiver was opened, or at its last seek.
+    #[doc(hidden)]
+    pub fn oldest(&self) -> Offset {
+        self.oldest
     }
 
     /// True if the receiver has ended at the channel's seal.
