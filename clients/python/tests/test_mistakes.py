@@ -46,13 +46,14 @@ def test_records_that_an_interrupt_drops_are_reported(api, node, target, caplog)
         sender.close()
 
 
-def test_records_of_a_sender_whose_event_loop_ends_are_reported(target, caplog):
+def test_records_that_no_node_takes_at_the_end_of_the_event_loop_are_reported(node, target, caplog):
     async def main():
-        sender = await aio.Sender(target, **PATIENT).open()
-        await sender.send(bytes(8_000_000))
+        sender = await aio.Sender(target, open_timeout=200, close_timeout=0.1).open()
+        node.kill()
+        await sender.send(b"one")
 
     asyncio.run(main())
-    assert "may be lost: its event loop has stopped" in caplog.text
+    assert "the last 1 records may be lost" in caplog.text
 
 
 def test_closing_within_another_method_is_an_error_and_no_deadlock(target, monkeypatch):

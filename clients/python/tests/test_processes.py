@@ -148,13 +148,35 @@ def test_a_host_name_is_resolved_after_the_main_thread_has_ended(run, node, targ
     assert (running.result(), stored(target)) == ("", numbers(2))
 
 
-def test_a_forgotten_event_loop_reports_its_records_at_exit(run):
+def test_the_end_of_an_event_loop_delivers_the_records_of_its_senders(run, target):
     program = """
+        async def send(first):
+            sender = await netchan.aio.Sender(target, **options).open()
+            for number in range(first, 5000, 2):
+                await sender.send("%1000d" % number)
+            return sender
+
+        async def main():
+            global kept
+            kept = await send(0)
+            await send(1)
+
+        asyncio.run(main())
+        os._exit(0)
+    """
+    assert (run(program), list(map(int, stored(target)))) == ("", list(range(5000)))
+
+
+@pytest.mark.parametrize("last", ["", "loop.close()"])
+def test_a_forgotten_event_loop_delivers_its_records_at_exit(run, target, last):
+    program = f"""
         sender, loop = netchan.aio.Sender(target, **options), asyncio.new_event_loop()
         loop.run_until_complete(sender.open())
         loop.run_until_complete(sender.send(bytes(8_000_000)))
+        {last}
     """
-    assert "the last 1 records may be lost" in run(program)
+    assert "may be lost" not in run(program)
+    assert payloads(read(target)) == [bytes(8_000_000)]
 
 
 def test_dropped_objects_deliver_their_records_and_free_their_descriptors(api, target):

@@ -69,6 +69,9 @@ class Driver(ABC):
         if self._socket:
             self._socket.close()
 
+    def leave_loop(self) -> None:  # noqa: B027
+        """At exit, have a thread take over the records that an event loop has left."""
+
     def report_loss(self, reason: object) -> None:
         if count := self.session.unacknowledged:
             logger.error("%s: the last %d records may be lost: %s", self.endpoint.target, count, reason)

@@ -8,11 +8,13 @@ import ssl
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from typing import cast
 
+from . import _process
 from ._driver import MAX_UNWRITTEN, Driver
 from ._endpoint import Endpoint
+from ._thread_driver import ThreadDriver
 from .core.session import Session
 from .errors import Closed
 
@@ -20,7 +22,8 @@ from .errors import Closed
 class LoopDriver(Driver):
     """Runs in `task`, on the loop that is running."""
 
-    def __init__(self, endpoint: Endpoint, session: Session, lock: AbstractContextManager[object]) -> None:
+    def __init__(self, endpoint: Endpoint, session: Session, lock: _thread.LockType) -> None:
+        self._thread_lock = lock
         self._loop, self.changed = asyncio.get_running_loop(), asyncio.Event()
         super().__init__(endpoint, session, lock, self.changed.set)
         self._stream: _Socket | None = None
@@ -28,13 +31,46 @@ class LoopDriver(Driver):
         self._timer_due = math.inf
         self._woken = False
         self.task = self._loop.create_task(self._run(), name=f"netchan {endpoint.target}")
-        self.task.add_done_callback(lambda _: self._end(Closed("its event loop has stopped")))
+        self.task.add_done_callback(self._on_done)
 
     def wake(self) -> None:
         if not self._woken and not self._ended:
             self._woken = True
             with suppress(RuntimeError):  # the loop has been closed
                 self._loop.call_soon_threadsafe(self._turn)
+
+    def leave_loop(self) -> None:
+        if not self._loop.is_running():
+            self._hand_over()
+
+    def _on_done(self, _: object) -> None:
+        if not self._ended and not self.session.finished:
+            # `asyncio.run` cancels all tasks at its end. The senders share one wait for a node that is down.
+            own = [
+                it for it in list(_process.drivers) if isinstance(it, LoopDriver) and it._loop is self._loop
+            ]
+            successors = [it._hand_over() for it in own if it.task.cancelling()]
+            # This blocks the loop, so that no task uses a session beside its thread.
+            _process.close_senders(filter(None, successors))
+        self._end(Closed("its event loop has stopped"))
+
+    def _hand_over(self) -> ThreadDriver | None:
+        """Leave the unacknowledged records to a thread, which sends them over a new connection."""
+        if self._ended or self.session.finished or not self.session.unacknowledged:
+            return None
+        self._ended = True
+        _process.drivers.discard(self)
+        with suppress(RuntimeError):  # the loop has been closed
+            self.changed.set()
+            if self._stream:
+                self._stream.close()
+        self.session.disconnected(ConnectionError("its event loop has stopped"))
+        successor = ThreadDriver(self.endpoint, self.session, self._thread_lock, sends=True)
+        try:
+            successor.wake()
+        except RuntimeError as error:  # some versions of Python start no thread at exit
+            successor._end(error)
+        return successor
 
     async def _run(self) -> None:
         try:
@@ -95,6 +131,8 @@ class LoopDriver(Driver):
         self._turn()
 
     def _turn(self, data: bytes = b"") -> None:
+        if self._ended:
+            return
         self._woken = False
         output, deadline = self._step(data)
         if self._stream and self._stream.transport:

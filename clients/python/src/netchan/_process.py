@@ -33,6 +33,7 @@ class Node(Handle, Protocol):
 
 class Driver(Protocol):
     def abandon(self) -> None: ...
+    def leave_loop(self) -> None: ...
     def report_loss(self, reason: object) -> None: ...
 
 
@@ -71,6 +72,8 @@ def close_senders(closing: Iterable[Sender]) -> None:
 
 @atexit.register
 def _close_all() -> None:
+    for driver in list(drivers):
+        driver.leave_loop()
     close_senders(senders)
     for driver in list(drivers):
         driver.report_loss("the program has ended before its event loop")
