@@ -228,17 +228,17 @@ pub(crate) fn read(
         out(Step::File(source.name.clone()))?;
         match source.input {
             Input::Open(file) if reading.split.is_multiline() => {
-                read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;
+                read_one(Impatient(file, RECORD_TIME), &source.name, true, reading, out)?;
             }
             Input::Open(file) => {
-                read_one(Blocking(file), &source.name, reading, out)?;
+                read_one(Blocking(file), &source.name, reading.split != Split::Whole, reading, out)?;
             }
             Input::Regular { path, .. } => {
                 let name = || source.name.clone();
                 // As one record, a compressed file stays as it is.
                 let mut input =
                     once::Reader::open(&path, reading.split != Split::Whole).with_context(name)?;
-                let lines = read_one(&mut input, &source.name, reading, out)?;
+                let lines = read_one(&mut input, &source.name, false, reading, out)?;
                 if let Some(file) = input.finish(&path, lines) {
                     out(Step::End(file))?;
                 }
@@ -248,10 +248,11 @@ pub(crate) fn read(
     Ok(())
 }
 
-/// Returns the number of its records.
+/// Returns the number of its records. `may_be_endless`: a record may never end, as in the pipe from a program that keeps running.
 fn read_one(
     mut input: impl Read,
     name: &str,
+    may_be_endless: bool,
     reading: &Reading,
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<u64> {
@@ -266,10 +267,14 @@ fn read_one(
     };
     let input: Box<dyn Read> =
         if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
+    let mut splitter = Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips);
+    if may_be_endless && !reading.skips {
+        splitter = splitter.without_measuring();
+    }
     let mut count = 0;
-    for (at, found) in
-        Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips).enumerate()
-    {
+    // The parts of the current record, if it is too long.
+    let mut parts = 0;
+    for (at, found) in splitter.enumerate() {
         match found {
             Ok(Found::Records(chunk)) => {
                 if at == 0
@@ -281,8 +286,20 @@ fn read_one(
                 count += chunk.count();
                 out(Step::Chunk(chunk))?;
             }
-            Ok(Found::Excess(bytes)) => out(Step::Excess(bytes))?,
+            Ok(Found::Excess(bytes)) => {
+                parts += 1;
+                // A record that ends within the first part is reported with its size at once.
+                if parts == 2 && may_be_endless && reading.skips {
+                    let (word, limit) = (reading.split.word(), reading.limit);
+                    reading.status.warn(format_args!(
+                        "{name}: a {word} has more than {limit} bytes, so all input is skipped until it ends. If records end \
+                         otherwise, see --null and --delimiter"
+                    ));
+                }
+                out(Step::Excess(bytes))?;
+            }
             Err(error) if error.can_be_skipped() => {
+                parts = 0;
                 let why = anyhow!("{error}");
                 out(Step::TooLong(error))?;
                 // A caller that ignores the step gets an error.

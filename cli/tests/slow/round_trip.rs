@@ -92,6 +92,19 @@ fn a_line_over_the_limit_is_refused_and_the_lines_before_it_are_sent() {
 }
 
 #[test]
+fn a_line_over_the_limit_is_reported_while_its_pipe_stays_open() {
+    let dir = TestDir::new();
+    for skips in [false, true] {
+        let (mut send, mut pipe) = dir.spawn_piped(if skips { "send x --skip-invalid" } else { "send x" });
+        let _ = pipe.write_all(&vec![b'x'; LIMIT + (4 << 20)]);
+        send.wait_for_line("16777216");
+        if !skips {
+            send.wait().code(1);
+        }
+    }
+}
+
+#[test]
 fn a_line_without_newline_is_separated_from_the_next_input() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x", b"a\nb").success();

@@ -369,6 +369,12 @@ impl<R: Read> Splitter<R> {
         Splitter { most: if skips { u64::MAX } else { self.most }, ..self }
     }
 
+    /// Ends at a record that is too long without reading on for its size. The rest of a pipe may never come.
+    #[doc(hidden)]
+    pub fn without_measuring(self) -> Splitter<R> {
+        Splitter { most: 0, ..self }
+    }
+
     /// Passes over all that is too long in an input that was sent before. An earlier release has taken a quote that stays open for a stray one.
     #[doc(hidden)]
     pub fn rereading(self) -> Splitter<R> {
