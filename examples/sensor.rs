@@ -18,7 +18,7 @@ async fn measure(data: &Path, readings: std::ops::Range<u32>) -> Result<(), Box<
     for reading in readings {
         log.send(format!("{reading} lx")).await?;
     }
-    node.shutdown(DEADLINE).await?.into_result()?; // everything is on disk, and the directory is closed
+    node.shutdown(DEADLINE).await?; // everything is on disk, and the directory is closed
     Ok(())
 }
 
@@ -28,7 +28,7 @@ async fn forward(data: &Path, house: &str) -> Result<u64, Box<dyn Error>> {
     // The other node stores how far the copy is. Without `follow(false)`, this would go on with new readings.
     let push = node.push("readings", format!("{house}/room7/")).follow(false);
     let count = push.on_error(|error| eprintln!("{error}")).run().await?;
-    node.shutdown(DEADLINE).await?.into_result()?;
+    node.shutdown(DEADLINE).await?;
     Ok(count)
 }
 
@@ -72,7 +72,7 @@ async fn it_goes_on_after_deleted_readings_and_with_a_new_disk() -> Result<(), B
     measure(&old, 2..8).await?;
     let sensor = Node::builder().data_dir(&old).start().await?;
     sensor.truncate("readings", netchan::Before::Offset(netchan::Offset(5))).await?;
-    sensor.shutdown(DEADLINE).await?.into_result()?;
+    sensor.shutdown(DEADLINE).await?;
     assert_eq!([forward(&old, &address).await?, forward(&old, &address).await?], [3, 0]);
 
     measure(&new, 8..18).await?;

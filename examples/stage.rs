@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     // A dropped sender still delivers its last append. The shutdown waits for that, so the two runs do not overlap.
     drop(capitals);
-    node.shutdown(Duration::from_secs(60)).await?.into_result()?;
+    node.shutdown(Duration::from_secs(60)).await?;
     let node = Node::builder().data_dir(data.path()).start().await?;
     stage(&node).await?;
     assert_eq!(node.seal("capitals").await?.0, 5000);

@@ -89,7 +89,7 @@ fn visit(dir: &str, earlier: u64) -> Result {
     let sender = node.sender(format!("sealed/{earlier}")).open()?;
     sender.send("last")?;
     sender.seal()?;
-    node.shutdown(PATIENCE)?.into_result()?;
+    node.shutdown(PATIENCE)?;
     Ok(())
 }
 

@@ -42,12 +42,21 @@ pub(crate) async fn lost_directory() -> Error {
     }
 }
 
+/// Shuts down the node of a command whose records are not lost if they are left: their source keeps them, or their sender got no
+/// acknowledgement.
+pub(crate) async fn shut_down(node: &Node, deadline: Duration) -> Result<(), Error> {
+    match node.shutdown(deadline).await {
+        Err(error) if error.shutdown_report().is_none() => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Shuts the nodes down that still have a data directory. Returns the first error.
 pub(crate) async fn close() -> Result<(), Error> {
     let mut closed = Ok(());
     for node in holders() {
         // The command has waited for all that it wants to wait for.
-        closed = closed.and(node.shutdown(Duration::ZERO).await.map(drop));
+        closed = closed.and(shut_down(&node, Duration::ZERO).await);
     }
     closed
 }

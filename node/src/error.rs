@@ -3,6 +3,7 @@
 //! Owns the mapping from errors of the store and of peers to an [`ErrorKind`].
 
 mod facts;
+mod shutdown_report;
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use netchan_store::{AppendError, CursorError, LogError, StoreError};
 pub use self::facts::ErrorCause;
 use self::facts::Facts;
 pub(crate) use self::facts::Subject;
+pub use self::shutdown_report::ShutdownReport;
 
 /// The kind of an error, for code to match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

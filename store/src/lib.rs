@@ -93,6 +93,6 @@ pub use standby::{Standby, StandbyLock};
 pub use state_log::StateLog;
 pub use store::ahead::channels_ahead;
 pub use store::settings::channel_settings;
-pub use store::{ChannelUse, CreatedChannels, CreationTicket, EndWatcher, Store};
+pub use store::{ChannelUse, CreatedChannels, CreationTicket, EndWatcher, OpenSender, Store};
 #[doc(hidden)]
 pub use table_sizes::shrink_tables;

@@ -44,7 +44,7 @@ pub use minio::{Minio, s3_env};
 pub use nats::NatsServer;
 pub use network::is_in_own_network;
 pub use os::{LocalStream, socket_pair};
-pub use pair::{Pair, payload};
+pub use pair::{Pair, payload, report_of};
 pub use ports::{free_address, free_port};
 pub use runtime::{Output, TestRuntime};
 pub use skip::{skip, tool};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use fastrand::Rng;
-use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Start};
+use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, ShutdownReport, Start};
 use netchan_node::{Node, NodeBuilder, ReceiverBuilder, SenderBuilder};
 use tempfile::TempDir;
 
@@ -107,6 +107,18 @@ pub(crate) fn has_failed<A: TestRuntime>(receiver: &mut A::Receiver, kind: Error
 pub(crate) fn is_at_end<A: TestRuntime>(receiver: &mut A::Receiver) {
     assert!(A::recv(receiver).unwrap().is_none());
     assert!(A::recv(receiver).unwrap().is_none());
+}
+
+/// The report of a shutdown that may have left records.
+///
+/// # Panics
+/// Panics unless the shutdown has failed for such records alone, or has left none.
+#[track_caller]
+#[must_use]
+pub fn report_of(shutdown: Result<ShutdownReport, Error>) -> ShutdownReport {
+    let report = shutdown.clone().or_else(|error| error.shutdown_report().ok_or(error)).unwrap();
+    assert_eq!(shutdown.is_err(), report.records > 0, "{report:?}");
+    report
 }
 
 /// A payload for each number. Their sizes vary widely.

@@ -18,7 +18,7 @@ use netchan_node::api::prelude::{Durability, ErrorKind, NewRecord, Start};
 use netchan_node::{Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::{TestRuntime, payload};
+use netchan_suite::{TestRuntime, payload, report_of};
 use netchan_tokio::Tokio;
 
 /// The default number of rounds.
@@ -147,7 +147,7 @@ fn one_round<A: TestRuntime>(step: &Step<'_>) {
             // One after the other, while the senders continue.
             0 => {
                 step.take("shutting down there");
-                let left = A::wait(|| client.shutdown(deadline)).unwrap();
+                let left = report_of(A::wait(|| client.shutdown(deadline)));
                 step.take("shutting down here");
                 A::wait(|| server.shutdown(deadline)).unwrap();
                 step.take("looking what is there");
@@ -167,7 +167,7 @@ fn one_round<A: TestRuntime>(step: &Step<'_>) {
                 step.take("shutting down here");
                 A::wait(|| server.shutdown(deadline)).unwrap();
                 step.take("shutting down there");
-                A::wait(|| client.shutdown(deadline)).unwrap();
+                let _ = report_of(A::wait(|| client.shutdown(deadline)));
                 is_over.store(true, Ordering::Relaxed);
             }
             // Both at the same time, and one of them twice.
@@ -175,7 +175,7 @@ fn one_round<A: TestRuntime>(step: &Step<'_>) {
                 step.take("shutting down everywhere");
                 let shut = |node: &Node<A>| {
                     let node = node.clone();
-                    scope.spawn(move || A::wait(|| node.shutdown(deadline)).unwrap())
+                    scope.spawn(move || report_of(A::wait(|| node.shutdown(deadline))))
                 };
                 for shutting in [shut(&server), shut(&client), shut(&server)] {
                     shutting.join().unwrap();

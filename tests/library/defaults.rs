@@ -100,6 +100,7 @@ async fn results_and_dead_jobs_get_defaults_and_a_worker_keeps_its_results() {
     }
     assert_eq!(node.info("jobs.results").await.unwrap().records(), 2);
     working.abort();
+    drop(jobs);
     tokio::time::sleep(5 * minute).await;
     assert_eq!(node.channels("").await.unwrap().len(), 1);
     assert_eq!(node.info("jobs.dead").await.unwrap().records(), 2);

@@ -23,7 +23,8 @@ async fn idle_channels_expire_under_a_pattern_of_many() {
     for number in 0..140 {
         node.create(format!("chat/{number}"), Settings::default()).await.unwrap();
     }
-    let sender = node.sender("chat/brief").settings(expiring()).open().await.unwrap();
+    node.create("chat/brief", expiring()).await.unwrap();
+    let sender = node.sender("chat/brief").create(false).open().await.unwrap();
     let mut all = node.receiver_of("chat/*").open().await.unwrap();
     let receiving =
         tokio::spawn(
@@ -43,16 +44,17 @@ async fn idle_channels_expire_under_a_pattern_of_many() {
 
 // NC-DSK-154
 #[tokio::test(start_paused = true)]
-async fn a_connected_push_keeps_its_quiet_copy_and_other_idle_senders_keep_nothing() {
+async fn a_connected_push_keeps_its_quiet_copy_and_senders_that_cannot_create_keep_nothing() {
     let node = Node::builder().in_memory().start().await.unwrap();
     let brief = Settings::default().expire_idle(Some(MINUTE));
     node.sender("log").open().await.unwrap().append(["x"]).await.unwrap();
-    let open = |name, id| node.sender(name).settings(brief.clone()).producer(ProducerId(id)).open();
-    let without_note = open("plain", [1; 16]).await.unwrap();
+    let open = |name, id| node.sender(name).settings(brief.clone()).producer(ProducerId(id));
+    node.create("plain", brief.clone()).await.unwrap();
+    let without_note = open("plain", [1; 16]).create(false).open().await.unwrap();
     without_note.append(["x"]).await.unwrap();
     let mut reserved = [1; 16];
     reserved[..6].copy_from_slice(&ProducerId::RESERVED_PREFIX);
-    let of_http = open("http", reserved).await.unwrap();
+    let of_http = open("http", reserved).open().await.unwrap();
     of_http.append(["x"]).note(Note::new("note").unwrap()).await.unwrap();
 
     // The first run stores the note, and the second only finds it.
@@ -66,6 +68,25 @@ async fn a_connected_push_keeps_its_quiet_copy_and_other_idle_senders_keep_nothi
     assert_eq!(logs[0], logs[1]);
     sleep(2 * MINUTE).await;
     assert_eq!(names(&node).await, ["log"]);
+}
+
+// NC-DSK-156
+#[tokio::test(start_paused = true)]
+async fn a_quiet_sender_keeps_its_channel_until_it_is_dropped() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    let local = node.sender("local").expire_idle(HOUR);
+    let published = node.sender("published").expire_idle(HOUR).producer(ProducerId([1; 16]));
+    let senders = [local.open().await.unwrap(), published.open().await.unwrap()];
+    for word in ["closed", "open"] {
+        for sender in &senders {
+            sender.send(word).await.unwrap().durable().await.unwrap();
+        }
+        sleep(3 * HOUR + MINUTE).await;
+    }
+    assert_eq!(names(&node).await, ["local", "published"]);
+    drop(senders);
+    sleep(HOUR + MINUTE).await;
+    assert_eq!(names(&node).await, [""; 0]);
 }
 
 // NC-ADM-047

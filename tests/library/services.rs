@@ -105,7 +105,7 @@ async fn a_shutdown_fails_for_the_records_of_a_stale_token() {
     let node = Node::builder().token("old").start().await.unwrap();
     let sender = node.sender(format!("{}/a", hub.local_addr().unwrap())).open().await.unwrap();
     sender.send_batch(["x"; 10]).await.unwrap();
-    let error = node.shutdown(60 * SECOND).await.unwrap().into_result().unwrap_err();
+    let error = node.shutdown(60 * SECOND).await.unwrap_err();
     assert!(error.to_string().contains("10 records"), "{error}");
     assert_eq!(sender.flush().await.unwrap_err().kind(), ErrorKind::Auth);
 }

@@ -195,7 +195,11 @@ async fn the_earliest_deadline_counts_and_each_call_reports_the_records_that_are
     let both = async { tokio::join!(node.shutdown(Duration::MAX), node.shutdown(Duration::from_millis(50))) };
     let (first, second) = tokio::time::timeout(LONG, both).await.unwrap();
     let reports = [first, second, node.shutdown(LONG).await];
-    assert_eq!(reports.map(|report| report.unwrap().records), [RECORDS; 3]);
+    assert_eq!(reports.map(|report| records_left(report)), [RECORDS; 3]);
+}
+
+fn records_left(shutdown: Result<ShutdownReport, netchan_tokio::Error>) -> u64 {
+    shutdown.unwrap_err().shutdown_report().unwrap().records
 }
 
 struct Warnings(mpsc::Sender<String>);
@@ -217,7 +221,7 @@ async fn refused_records_are_reported_and_logged() {
     let (_holder, node) =
         (shared(dir.path()).start().await.unwrap(), shared(dir.path()).start().await.unwrap());
     send(node.sender("absent").create(false)).await;
-    assert_eq!(node.shutdown(LONG).await.unwrap().records, RECORDS);
+    assert_eq!(records_left(node.shutdown(LONG).await), RECORDS);
     assert!(logged.try_iter().any(|line| line.contains("absent") && line.contains("records: 100")));
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use crate::args;
 use crate::connect::existing;
 use crate::exit::Exit;
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::{self, Status};
@@ -72,7 +73,7 @@ pub(crate) async fn run(mut args: args::Bridge, status: Status) -> Result<Exit> 
         (false, Some(stream)) => bridge.write_stream(&nats, stream).await,
         (false, None) => bridge.publish(&nats).await,
     };
-    let closed = node.shutdown(SHUTDOWN).await;
+    let closed = open_nodes::shut_down(&node, SHUTDOWN).await;
     let passed = counted(passed.map_err(with_options)?, "record");
     closed?;
     status.say(format_args!("{passed} passed from {} to {}", args.from, args.to));

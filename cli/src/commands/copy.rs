@@ -97,8 +97,8 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         // Copied records count, even if their acknowledgement has not arrived.
         exit = stop.wait() => exit,
     };
-    nodes.destination.shutdown(SHUTDOWN).await?;
-    nodes.source.shutdown(SHUTDOWN).await?;
+    open_nodes::shut_down(&nodes.destination, SHUTDOWN).await?;
+    open_nodes::shut_down(&nodes.source, SHUTDOWN).await?;
     Ok(exit)
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
                 cause = reloads.wait() => reloads.reload(cause, &args, &node, &http, status),
                 _ = stop.wait() => {
                     http.shutdown(SHUTDOWN).await;
-                    node.shutdown(SHUTDOWN).await?;
+                    open_nodes::shut_down(&node, SHUTDOWN).await?;
                     return Ok(Exit::Done);
                 }
             }
@@ -135,13 +135,13 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     status.say("stopping");
     http.shutdown(SHUTDOWN).await;
     let waits = bucket.map(|_| "uploading the rest to the bucket");
-    let stopped = mention_if_slow(node.shutdown(SHUTDOWN), waits, status).await;
+    let stopped = mention_if_slow(open_nodes::shut_down(&node, SHUTDOWN), waits, status).await;
     served?;
     match stopped {
         Err(error) if error.kind() == ErrorKind::Bucket => {
             bail!("the bucket may lack the newest records of {}: {error}", dir.display())
         }
-        stopped => Ok(stopped.map(|_| Exit::Done)?),
+        stopped => Ok(stopped.map(|()| Exit::Done)?),
     }
 }
 

@@ -117,6 +117,24 @@ fn records_wait_until_a_full_volume_has_space_if_they_are_to() {
 }
 
 #[test]
+fn send_fails_if_a_node_has_queued_its_records_when_another_program_fills_the_volume() {
+    let dir = TestDir::new();
+    let script = "mkdir m && mount -t tmpfs -o size=48m tmpfs m || exit 77
+        $NC serve --data-dir m/d --listen none & node=$!
+        until [ -S m/d/socket ]; do sleep 0.1; done
+        mkfifo in; $NC send x --data-dir m/d <in & send=$!
+        exec 3>in; echo first >&3
+        $NC recv x --data-dir m/d --from earliest --count 1
+        cat /dev/zero >m/fill 2>/dev/null
+        head -c 6000000 /dev/zero | tr '\\0' x >&3; exec 3>&-
+        wait $send; echo $?; kill $node; wait $node; exit 0";
+    let Some(output) = with_mounts(&dir, script) else { return };
+    let output = output.success();
+    assert_eq!(output.lines(), ["first", "1"], "{}", output.stderr);
+    assert!(output.stderr.contains("the volume of x is full"), "{}", output.stderr);
+}
+
+#[test]
 fn a_read_only_medium_can_be_read_by_several_programs_and_says_why_it_cannot_be_written() {
     let dir = TestDir::new();
     let script = "seq 10 | $NC send x -q --data-dir d || exit 1

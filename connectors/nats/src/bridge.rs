@@ -127,7 +127,8 @@ impl Bridge {
     }
 
     /// Fails when the server or the channel's node is out of reach for so long, or a full stream takes no message for so long.
-    /// By default a bridge waits forever, and a subscription always waits for its server.
+    /// By default a bridge waits forever, and a subscription always waits for its server. The time for a channel that it writes to runs only
+    /// while it has messages for that.
     pub fn give_up_after(self, time: Duration) -> Bridge {
         Bridge { patience: Some(time), ..self }
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,9 +51,9 @@ pub enum MemberEvent {
 /// let second = builder("second").join([seed]).start().await?;
 /// let inbox = second.members()?;
 ///
-/// if let MemberEvent::Joined(member) = members.next_event().await {
+/// if let Some(MemberEvent::Joined(member)) = members.next_event().await {
 ///     members.send(member.node, "welcome").await?;
-///     assert_eq!(inbox.recv().await.bytes, "welcome");
+///     assert_eq!(inbox.recv().await?.bytes, "welcome");
 /// }
 /// # Ok(()) }
 /// ```
@@ -100,26 +99,22 @@ impl<Rt: Runtime> Members<Rt> {
     }
 
     /// Returns the next change. The first ones report the members that there are, as [`MemberEvent::Joined`]. A program that
-    /// is slow to ask sees the latest state of each member, and not what has passed.
+    /// is slow to ask sees the latest state of each member, and not what has passed. `None` once the node has shut down.
     ///
     /// # Cancel safety
     /// Cancel safe: no event is lost.
     #[must_use = "the event is in the result"]
-    pub fn next_event(&self) -> Rt::Output<MemberEvent> {
-        Rt::run(self.next_event_future())
+    pub fn next_event(&self) -> Rt::Output<Option<MemberEvent>> {
+        let event = self.next_event_future();
+        Rt::run_or(|_| None, async move { event.await.ok() })
     }
 
-    fn next_event_future(&self) -> impl Future<Output = MemberEvent> + Send + use<Rt> {
-        let (runtime, reported) = (Arc::clone(&self.runtime), Arc::clone(&self.reported));
-        async move {
-            poll_fn(|cx| {
-                poll_cluster(&runtime, cx, |members| {
-                    let current = members.nodes().map(|(member, standing, _)| (member, standing));
-                    next_change(&mut lock(&reported), &current.collect::<Vec<_>>())
-                })
-            })
-            .await
-        }
+    fn next_event_future(&self) -> impl Future<Output = Result<MemberEvent, Error>> + Send + use<Rt> {
+        let reported = Arc::clone(&self.reported);
+        wait_for(Arc::clone(&self.runtime), move |members| {
+            let current = members.nodes().map(|(member, standing, _)| (member, standing));
+            next_change(&mut lock(&reported), &current.collect::<Vec<_>>())
+        })
     }
 
     /// Sends a message of at most 1 MiB to a member. Messages to one member arrive in order, and each at most once. Ready
@@ -179,18 +174,18 @@ impl<Rt: Runtime> Members<Rt> {
     /// Returns the next message from another member. A node has one inbox, of 1024 messages and 16 MiB; while it is full, senders get an
     /// error.
     ///
+    /// # Errors
+    /// [`ErrorKind::Closed`] once the node has shut down, and the inbox is empty.
+    ///
     /// # Cancel safety
     /// Cancel safe: no message is lost.
     #[must_use = "the message is in the result"]
-    pub fn recv(&self) -> Rt::Output<Message> {
-        Rt::run(self.recv_future())
+    pub fn recv(&self) -> Rt::Output<Result<Message, Error>> {
+        Rt::try_run(self.recv_future())
     }
 
-    fn recv_future(&self) -> impl Future<Output = Message> + Send + use<Rt> {
-        let runtime = Arc::clone(&self.runtime);
-        async move {
-            poll_fn(|cx| poll_cluster(&runtime, cx, netchan_proto::members::Members::poll_message)).await
-        }
+    fn recv_future(&self) -> impl Future<Output = Result<Message, Error>> + Send + use<Rt> {
+        wait_for(Arc::clone(&self.runtime), netchan_proto::members::Members::poll_message)
     }
 }
 
@@ -198,17 +193,17 @@ impl<Rt: BlockingRuntime> Members<Rt> {
     /// Like [`next_event`](Self::next_event), for at most `time`.
     ///
     /// # Errors
-    /// [`ErrorKind::TimedOut`]
+    /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`] once the node has shut down.
     pub fn next_event_timeout(&self, time: Duration) -> Result<MemberEvent, Error> {
-        in_time::<Rt, _>(time, async { Ok(self.next_event_future().await) })
+        in_time::<Rt, _>(time, self.next_event_future())
     }
 
     /// Like [`recv`](Self::recv), for at most `time`.
     ///
     /// # Errors
-    /// [`ErrorKind::TimedOut`]
+    /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`] once the node has shut down.
     pub fn recv_timeout(&self, time: Duration) -> Result<Message, Error> {
-        in_time::<Rt, _>(time, async { Ok(self.recv_future().await) })
+        in_time::<Rt, _>(time, self.recv_future())
     }
 }
 
@@ -217,16 +212,20 @@ fn cluster<Rt: Runtime>(runtime: &NodeRuntime<Rt>) -> Result<Cluster, Error> {
     runtime.node().cluster().ok_or_else(missing)
 }
 
-/// Ready with what `look` finds. The node has a cluster, as it had one when [`Members`] was made.
-fn poll_cluster<Rt: Runtime, T>(
-    runtime: &NodeRuntime<Rt>,
-    cx: &mut Context<'_>,
-    look: impl FnOnce(&mut netchan_proto::members::Members) -> Option<T>,
-) -> Poll<T> {
-    match runtime.node().cluster() {
-        Some(cluster) => cluster.poll(cx, look),
-        None => Poll::Pending,
-    }
+/// Waits until `look` finds something, or the node has shut down.
+async fn wait_for<Rt: Runtime, T>(
+    runtime: Arc<NodeRuntime<Rt>>,
+    mut look: impl FnMut(&mut netchan_proto::members::Members) -> Option<T>,
+) -> Result<T, Error> {
+    let end = runtime.ending.watch();
+    poll_fn(|cx| {
+        let found = cluster(&runtime)?.poll(cx, &mut look);
+        if found.is_pending() {
+            end.check(cx.waker())?;
+        }
+        found.map(Ok)
+    })
+    .await
 }
 
 /// The first difference between what was reported and the current state, which is then reported.

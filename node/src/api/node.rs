@@ -22,6 +22,7 @@ use crate::api::{LookupBuilder, Members, PatternBuilder, ReceiverBuilder, Sender
 use crate::client::request::MAX_READERS;
 use crate::core::tokens::Tokens;
 use crate::driver::client_driver::drive;
+use crate::driver::node_runtime::HandleCount;
 use crate::driver::{FromStream, NodeRuntime, Runtime, ShutdownReport, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::machine::{DisconnectReason, Machine};
@@ -32,9 +33,11 @@ use crate::target::{Remote, Target, parse_channels, parse_names, parse_node};
 /// and receivers. Cheap to clone; clones are the same node.
 ///
 /// Senders and receivers hold their node. When the last clone and the last of these are dropped, the node stops
-/// serving. Records that were sent are still written, and records sent to other nodes are still delivered,
-/// but only while the program and its runtime run. Dropping never blocks, so call [`shutdown`](Self::shutdown)
-/// before leaving `main`.
+/// serving.
+///
+/// Dropping the last clone or sender blocks until the records that are queued for this machine's disk are written, as with a
+/// [`BufWriter`](std::io::BufWriter). Records for other nodes are delivered only while the program and its runtime run, so the node warns
+/// of them: in the log, or on stderr if no subscriber takes warnings. [`shutdown`](Self::shutdown) waits for all records, and returns an error.
 ///
 /// `Rt` is the runtime. A method that returns [`Rt::Output<T>`](Runtime::Output) gives a future of `T` on tokio and smol, and `T` itself
 /// on plain threads.
@@ -56,14 +59,14 @@ use crate::target::{Remote, Target, parse_channels, parse_names, parse_node};
 /// assert_eq!(receiver.recv().await?.ok_or("sealed")?.payload, "one coffee");
 /// assert_eq!(node.channels("orders/").await?[0].name.as_str(), "orders/eu");
 ///
-/// node.shutdown(Duration::from_secs(5)).await?.into_result()?;
+/// node.shutdown(Duration::from_secs(5)).await?;
 /// # Ok(()) }
 /// ```
-pub struct Node<Rt: Runtime>(pub(crate) Arc<NodeRuntime<Rt>>);
+pub struct Node<Rt: Runtime>(pub(crate) Arc<NodeRuntime<Rt>>, pub(crate) Arc<HandleCount<Rt>>);
 
 impl<Rt: Runtime> Clone for Node<Rt> {
     fn clone(&self) -> Node<Rt> {
-        Node(Arc::clone(&self.0))
+        Node(Arc::clone(&self.0), Arc::clone(&self.1))
     }
 }
 
@@ -645,10 +648,12 @@ impl<Rt: Runtime> Node<Rt> {
 
     /// Makes everything sent durable, tells peers that the node stops, and closes the data directory, for all
     /// clones of this node. After `deadline` it no longer waits for peers and for the nodes that it publishes
-    /// to. **Check the report** with [`into_result`](ShutdownReport::into_result): it counts the records and jobs that were left.
+    /// to. The report counts the jobs that were left, and its [`into_result`](ShutdownReport::into_result) fails for those.
     /// Several tasks may call it; the earliest deadline counts, and each returns when the directory is closed.
     ///
     /// First its workers finish the jobs that they have begun. Senders and calls work meanwhile, for up to four fifths of `deadline`.
+    ///
+    /// Every wait on this node then ends with [`ErrorKind::Closed`]: those of receivers, lookups, requests, pushes and [`Members`].
     ///
     /// Allow some seconds: without [`Durability::Sync`](netchan_proto::Durability::Sync), a node syncs for a publisher
     /// only once a second. A sender that was closed or dropped earlier may have ended without waiting for that.
@@ -657,6 +662,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// It gives up when the bucket has not answered for `deadline`, or 5 s if that is longer.
     ///
     /// # Errors
+    /// [`ErrorKind::Closed`] if a sender has records that are not acknowledged as durable; [`Error::shutdown_report`] counts them.
     /// [`ErrorKind::Poisoned`] or [`ErrorKind::DiskFull`] if a channel of this node has records that could not be written or synced.
     /// [`ErrorKind::Bucket`] if not everything is in the bucket; the directory has it. The directory is closed after each of
     /// these. Also fails if the runtime is shutting down.

@@ -513,7 +513,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             if let Some(file) = token_file {
                 runtime.follow_token_file(file);
             }
-            Ok(Node(runtime))
+            let count = runtime.count_handle();
+            Ok(Node(runtime, count))
         })
     }
 }

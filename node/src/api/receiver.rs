@@ -366,7 +366,7 @@ impl<Rt: Runtime> Receiver<Rt> {
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         self.driver().poll_until(cx, |core| {
             let event = core.poll_event();
-            (event.is_some() || core.is_over()).then_some(event)
+            (event.is_some() || core.is_over() || core.failure().is_some()).then_some(event)
         })
     }
 

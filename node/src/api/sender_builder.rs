@@ -117,8 +117,8 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     /// Has the node delete the whole channel after this time without use, as [`Settings::expire_idle`] does. The other settings stay
     /// as they are. Default: never, or what the node's [defaults](crate::NodeBuilder::defaults) say.
     ///
-    /// The time must be a second at least, the channel must have no partitions, and a token needs the right `delete`. An idle sender
-    /// keeps its channel only if it has stored a [note](crate::Sender::note).
+    /// The time must be a second at least, the channel must have no partitions, and a token needs the right `delete`. The channel
+    /// stays while a sender that may [create](Self::create) it is open and connected.
     pub fn expire_idle(self, time: Duration) -> SenderBuilder<Rt> {
         self.set(|settings| settings.expire_idle(Some(time)))
     }
@@ -195,8 +195,8 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { sends: Sends::Copies, ..self }
     }
 
-    /// Stops trying to reach the node of the channel after this time without a connection: at the start, and
-    /// after each loss. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
+    /// Stops trying to reach the node of the channel after this time without a connection. The time runs only while the sender
+    /// has something to send, or the program waits for the node. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
     /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. An attempt
     /// that is under way gets this time for each step of its handshake. By default it tries forever. Without effect on a channel of this node.
     pub fn give_up_after(self, time: Duration) -> SenderBuilder<Rt> {
@@ -320,12 +320,15 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             let log = log.await.flatten()?;
             // A producer's records are counted by who serves them, so that they count once wherever it sends from.
             if self.producer.is_none() {
+                let node = self.runtime.node();
+                let open =
+                    node.store().and_then(|store| self.create.then(|| store.open_sender(log.name()))?);
                 let elsewhere = |job: Job| drop(Rt::spawn_blocking(move || job.run()));
                 let sender = Sender::local(log)
                     .sending(self.sends)
                     .running_jobs_on(Arc::new(elsewhere))
-                    .served_by(&self.runtime.node())
-                    .holding(Arc::clone(&self.runtime) as _)
+                    .served_by(&node)
+                    .holding(Arc::new((open, self.runtime.count_handle())))
                     .calling(callers(None));
                 if !self.runtime.settings.borrows() {
                     return Ok(sender);
@@ -344,9 +347,9 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 );
             }
         }
-        let sends = self.sends;
+        let (sends, count) = (self.sends, self.runtime.count_handle());
         let publisher = self.publish(name, &route, route.connector()?);
-        Ok(Sender::remote(publisher.clone()).sending(sends).calling(callers(Some(publisher))))
+        Ok(Sender::remote(publisher.clone()).sending(sends).holding(count).calling(callers(Some(publisher))))
     }
 
     /// Starts a publisher in the background.
@@ -374,7 +377,9 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         if self.resends_written {
             stream.publication.resend_written();
         }
-        if !route.is_here() {
+        if route.is_here() {
+            stream.queue.set_here();
+        } else {
             stream.publication.compress(self.runtime.settings.upload_compression);
         }
         self.runtime.publish(stream, connector, route.address());

@@ -27,7 +27,7 @@ macro_rules! blocking_timeout {
         /// After that time, a method that would wait returns [`ErrorKind::TimedOut`], and `next_event` returns `None`. The effect is
         /// that of a dropped future: see "Cancel safety" at the method. Limits can be nested.
         ///
-        /// Methods that take a time keep their own. [`Members`] has `recv_timeout` and `next_event_timeout` instead.
+        /// Methods that take a time keep their own.
         pub fn timeout<T>(time: ::std::time::Duration, work: impl FnOnce() -> T) -> T {
             $crate::api::with_time_limit::<$runtime, T>(time, work)
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use netchan_proto::Instant;
 use netchan_proto::limits::PEER_TIMEOUT;
 
+use crate::driver::ending::EndWatch;
 use crate::driver::silence::{Sign, poll_attempt};
 use crate::driver::stream_driver::{StreamDriver, work};
 use crate::driver::tls::TlsStream;
@@ -46,6 +47,7 @@ pub(super) struct ClientLink<Rt: Runtime> {
     look: Option<BoxFuture<bool>>,
     /// The end of the last look.
     looked_at: Instant,
+    end: EndWatch,
     timer: Rt::Timer,
 }
 
@@ -54,6 +56,7 @@ impl<Rt: Runtime> ClientLink<Rt> {
     pub(super) fn new(runtime: Arc<NodeRuntime<Rt>>, connector: Connector<Rt::Stream>) -> ClientLink<Rt> {
         let timer = runtime.runtime().timer();
         ClientLink {
+            end: runtime.ending.watch(),
             runtime,
             connector,
             link: Link::Down,
@@ -74,6 +77,11 @@ impl<Rt: Runtime> ClientLink<Rt> {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
+        if let Err(why) = self.end.check(cx.waker())
+            && self.outlasts_node(machine)
+        {
+            return self.lost(machine, DisconnectReason::Failed(why));
+        }
         match &mut self.link {
             Link::Down if machine.wants_connect(now) => {
                 (self.link, self.is_accepted) = (Link::Connecting((self.connector)()), false);
@@ -133,6 +141,20 @@ impl<Rt: Runtime> ClientLink<Rt> {
             return Poll::Ready(());
         }
         Poll::Pending
+    }
+
+    /// Returns true if the client would go on although its node has shut down.
+    #[cold]
+    fn outlasts_node(&self, machine: &mut impl ConnectingMachine) -> bool {
+        match self.link {
+            Link::Down => machine.wants_connect(Instant(u64::MAX)),
+            Link::Connecting(_) => true,
+            // A connection to the node itself has its last records, and ends after them.
+            Link::Up(_) => {
+                let peer = machine.connection().and_then(|connection| Some(connection.peer()?.node));
+                peer != Some(self.runtime.node().id())
+            }
+        }
     }
 
     /// Leaves a silent peer as soon as another node has taken over. One that is only slow keeps its connection.

@@ -12,6 +12,7 @@ mod connect;
 mod delete;
 mod dial;
 mod direct_send;
+mod ending;
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
@@ -40,7 +41,7 @@ mod vanished;
 mod waiting;
 mod write_vectored;
 
-pub use self::node_runtime::{NodeRuntime, ShutdownReport};
+pub use self::node_runtime::NodeRuntime;
 pub use self::read_size::ReadSize;
 pub use self::runtime::{
     Accepted, BoxFuture, ConnectWith, Connected, Connector, Datagrams, FAR_FUTURE, FromStream, Keepalive,
@@ -51,6 +52,7 @@ pub use self::silence::unless_silent;
 pub use self::tls::TlsMode;
 pub use self::write_vectored::write_vectored;
 pub use crate::client::locate::Located;
+pub use crate::error::ShutdownReport;
 #[cfg(windows)]
 #[doc(hidden)]
 pub use crate::os::windows::{bind_tcp, bind_udp, socket_pair, socket_pair_through};

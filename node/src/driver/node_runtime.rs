@@ -2,12 +2,14 @@
 //!
 //! Each attempt to reach the data directory decides anew whether this program holds it, see [`directory`]; listening starts
 //! once it does, or on request, and connections are then [passed on](relay). [`listening`] has the listeners, [`bucket`] the roles
-//! of a node with a bucket, [`memory`] the store of a node without a disk, and [`shutdown`] the order in which a node stops.
+//! of a node with a bucket, [`memory`] the store of a node without a disk, [`shutdown`] the order in which a node stops, and
+//! [`last_handle`] the end of a node that is only dropped.
 
 mod admission;
 mod bucket;
 mod directory;
 mod given_listener;
+mod last_handle;
 mod listening;
 mod memory;
 mod repeat;
@@ -18,7 +20,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ use netchan_store::bucket::BucketOptions;
 use netchan_store::{ChannelDefaults, Standby, Store, StoreOptions};
 
 use self::given_listener::GivenListener;
+pub(crate) use self::last_handle::HandleCount;
 pub(super) use self::repeat::repeat;
 use self::shutdown::{Shutdown, Stage};
 use crate::client::locate;
@@ -40,6 +43,7 @@ use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
+use crate::driver::ending::{Ending, was_shut_down};
 use crate::driver::links::Pools;
 use crate::driver::spare_buffers::SpareBuffers;
 use crate::driver::stream_driver::StreamDriver;
@@ -136,39 +140,6 @@ impl Settings {
     }
 }
 
-/// What a shutdown left unfinished at its deadline.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ShutdownReport {
-    /// Connections that were cut off, both of peers that this node served and to nodes that it published to.
-    pub connections: usize,
-    /// Records that are not acknowledged as durable. They may or may not be in their channels. Only those can be left that were sent
-    /// to another node, through another program, or with a producer ID.
-    pub records: u64,
-    /// Jobs that this node's workers had begun, and whose answers were not stored in time. They may run again.
-    pub jobs: u64,
-}
-
-impl ShutdownReport {
-    /// Fails if records or jobs were left. A connection that was cut off is no failure by itself.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Closed`] if [`records`](Self::records) may be lost, or else [`ErrorKind::JobLost`] if [`jobs`](Self::jobs) may run again.
-    pub fn into_result(self) -> Result<(), Error> {
-        let (kind, left) = match (self.records, self.jobs) {
-            (0, 0) => return Ok(()),
-            (0, jobs) => (ErrorKind::JobLost, format!("{jobs} unfinished jobs, which may run again")),
-            (records, _) => (
-                ErrorKind::Closed,
-                format!(
-                    "{records} records that were refused or not acknowledged; their sender's flush() returns the cause"
-                ),
-            ),
-        };
-        Err(Error::new(kind, format!("the node has shut down with {left}")).for_good())
-    }
-}
-
 /// The shared state of a node.
 #[derive(Debug)]
 pub struct NodeRuntime<Rt: Runtime> {
@@ -209,6 +180,8 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Cloned for each rejected connection that still gets its error.
     turned_away: Arc<()>,
     shutdown: Shutdown<Rt::TaskHandle>,
+    pub(crate) ending: Arc<Ending>,
+    handles: Mutex<Weak<HandleCount<Rt>>>,
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
@@ -268,7 +241,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             spare_buffers: SpareBuffers::default(),
             tls,
             turned_away: Arc::default(),
-            shutdown: Shutdown::default(),
+            shutdown: Shutdown::new(Rt::USES_SYSTEM_SOCKETS),
+            ending: Ending::new(),
+            handles: Mutex::default(),
         });
         let has_listener = listener.is_some();
         if let Some((listener, address)) = listener {
@@ -529,10 +504,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
 fn no_directory() -> Error {
     Error::new(ErrorKind::Config, "this node has no data directory")
-}
-
-fn was_shut_down() -> Error {
-    Error::new(ErrorKind::Closed, "the node was shut down")
 }
 
 /// Serves a connection until it ends. Returns why it did.

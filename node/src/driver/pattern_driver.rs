@@ -11,6 +11,7 @@ use crate::client::pattern::{ChannelPositions, PatternCore, Received};
 use crate::client::payloads::Payloads;
 use crate::client::receiver::Next;
 use crate::driver::client_driver::{ClientDriver, ClientLink};
+use crate::driver::ending::EndWatch;
 use crate::driver::route::Roster;
 use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::Error;
@@ -23,6 +24,7 @@ pub(crate) struct HoldersDriver<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     roster: Roster<Rt>,
     links: BTreeMap<NodeId, ClientLink<Rt>>,
+    end: EndWatch,
     timer: Rt::Timer,
     now: Instant,
 }
@@ -34,7 +36,8 @@ impl<Rt: Runtime> HoldersDriver<Rt> {
         roster: Roster<Rt>,
     ) -> HoldersDriver<Rt> {
         let timer = runtime.runtime().timer();
-        HoldersDriver { machine, runtime, roster, links: BTreeMap::new(), now: timer.now(), timer }
+        let end = runtime.ending.watch();
+        HoldersDriver { machine, runtime, roster, links: BTreeMap::new(), end, now: timer.now(), timer }
     }
 
     /// One step of every connection, so that a busy node does not keep the others waiting.
@@ -45,6 +48,9 @@ impl<Rt: Runtime> HoldersDriver<Rt> {
             self.machine.set_nodes(&nodes, error, self.now);
         });
         let (mut has_moved, mut count) = (looked.is_ready(), 0);
+        if let Err(why) = self.end.check(cx.waker()) {
+            has_moved |= self.machine.end(why);
+        }
         for (node, core) in self.machine.machines() {
             let link = || ClientLink::new(Arc::clone(&self.runtime), self.roster.connector(node));
             has_moved |= self.links.entry(node).or_insert_with(link).poll_step(core, self.now, cx).is_ready();
@@ -148,8 +154,10 @@ impl<Rt: Runtime> PatternDriver<Rt> {
     /// The next event, if there is one or will be none.
     pub(crate) fn take_event(&mut self) -> Option<Option<Event>> {
         let (event, is_over) = match self {
-            PatternDriver::One(driver) => (driver.machine.poll_event(), driver.machine.is_over()),
-            PatternDriver::All(driver) => (driver.machine.poll_event(), driver.machine.has_ended()),
+            PatternDriver::One(driver) => {
+                (driver.machine.poll_event(), driver.machine.is_over() || driver.machine.is_failing())
+            }
+            PatternDriver::All(driver) => (driver.machine.poll_event(), driver.machine.is_over()),
         };
         (event.is_some() || is_over).then_some(event)
     }

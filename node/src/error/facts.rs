@@ -7,9 +7,9 @@ use std::fmt;
 use bytes::Bytes;
 use netchan_proto::{ChannelName, ErrorCode, Holder, LogId, NodeId, Pattern};
 
-use super::Error;
 #[cfg(doc)]
 use super::ErrorKind;
+use super::{Error, ShutdownReport};
 
 /// Stands between the name of a channel that a list cannot describe, and the reason.
 const UNREADABLE: &str = " cannot be opened: ";
@@ -62,6 +62,7 @@ pub(super) struct Facts {
     peer: Option<NodeId>,
     cause: Option<ErrorCause>,
     deleted_key: Option<Bytes>,
+    report: Option<ShutdownReport>,
     /// The text begins with the name of a channel or with a pattern.
     pub(super) begins_with_name: bool,
 }
@@ -154,6 +155,17 @@ impl Error {
     #[must_use]
     pub fn deleted_key(&self) -> Option<&Bytes> {
         self.0.facts.deleted_key.as_ref()
+    }
+
+    /// The report of a [shutdown](crate::Node::shutdown) that has failed for the records or jobs that it has left.
+    #[must_use]
+    pub fn shutdown_report(&self) -> Option<ShutdownReport> {
+        self.0.facts.report
+    }
+
+    pub(super) fn with_report(mut self, report: ShutdownReport) -> Error {
+        self.0.facts.report = Some(report);
+        self
     }
 
     pub(crate) fn with_deleted_key(mut self, key: Option<Bytes>) -> Error {

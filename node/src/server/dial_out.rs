@@ -99,6 +99,9 @@ impl Machine for DialOut {
         let served = self.served.take();
         let was_up = served.is_some();
         let why = served.and_then(|served| served.ended().cloned()).unwrap_or(why);
+        if self.node.is_stopping() {
+            return;
+        }
         if why.is_final() {
             tracing::warn!(peer = self.peer, %why, "the peer refused the connection; not retrying");
             self.error = Some(why.to_error(&self.peer));

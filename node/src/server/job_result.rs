@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use netchan_proto::wire::{Ends, ErrorFrame, Gap, Lookup, Opened, PublishOpened, Reply, StreamId, Truncated};
 use netchan_proto::{Offset, Position, ProducerId};
-use netchan_store::{ChannelUse, Claim, Log};
+use netchan_store::{ChannelUse, Claim, Log, OpenSender};
 
 use super::call_finder::FoundCalls;
 use super::filtering::{LoadError, Loaded};
@@ -67,6 +67,8 @@ pub(super) struct Claimed {
     pub(super) is_forgotten: bool,
     /// Set if the producer has a note, and so [keeps the channel](super::publish_stream::disk::begin_use).
     pub(super) in_use: Option<ChannelUse>,
+    /// Set if the publisher may create the channel.
+    pub(super) sender: Option<OpenSender>,
     pub(super) opened: PublishOpened,
 }
 

@@ -19,7 +19,7 @@ use netchan_proto::copy::is_checkpoint;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset, Position};
-use netchan_store::{AppendError, ChannelUse, Log, Watermark};
+use netchan_store::{AppendError, ChannelUse, Log, OpenSender, Watermark};
 
 use self::acks::{Acks, PendingAck};
 use self::disk::{begin_use, claim, forgotten, has_content, save_producers, store_note};
@@ -58,6 +58,7 @@ struct Appender {
     is_forgotten: bool,
     /// Set once the producer has a note.
     in_use: Option<ChannelUse>,
+    _sender: Option<OpenSender>,
     queue: VecDeque<Item>,
     /// Notes that are queued, or being stored or withdrawn.
     notes: usize,
@@ -119,13 +120,13 @@ impl PublishStream {
     /// The job is done that opens the log.
     pub(super) fn on_claimed(&mut self, claimed: Result<Claimed, ErrorFrame>, shared: &mut Shared) -> Step {
         match claimed {
-            Ok(Claimed { log, claim, is_forgotten, in_use, opened }) => {
+            Ok(Claimed { log, claim, is_forgotten, in_use, sender, opened }) => {
                 shared.connection.publish_opened(self.id, &opened);
                 let progress = self.listed.progress();
                 progress.start(&log, Offset::NONE);
                 progress.credit.set(opened.credit);
                 let appender = Appender::new(log, claim, opened.credit, shared.now);
-                self.appender = Some(Appender { is_forgotten, in_use, ..appender });
+                self.appender = Some(Appender { is_forgotten, in_use, _sender: sender, ..appender });
                 Step::Moved
             }
             Err(error) => self.fail(error, shared),
@@ -290,6 +291,7 @@ impl Appender {
             claim,
             is_forgotten: false,
             in_use: None,
+            _sender: None,
             queue: VecDeque::new(),
             notes: 0,
             postponed: None,

@@ -173,6 +173,7 @@ impl Run {
     pub(super) async fn shut_down(&self, is_one_off: bool) -> bool {
         let since = now();
         let report = self.node.shutdown(SHUTDOWN_TIME).await;
+        let report = report.or_else(|error| error.shutdown_report().ok_or(error));
         let mut ledger = self.life.ledger();
         match &report {
             Ok(report) => ledger.stopped(

@@ -211,6 +211,15 @@ impl Log {
         }
     }
 
+    /// The shortage that keeps its queued records from being written, if there is one.
+    #[doc(hidden)]
+    pub fn stall(&self) -> Option<Arc<str>> {
+        match &locked(&self.0.state).refusal {
+            Some(Refusal::Stalled(why)) => Some(Arc::clone(why)),
+            _ => None,
+        }
+    }
+
     /// What the log is short of, while it takes no records for that reason. Queued records stay queued until it is available.
     pub fn shortage(&self) -> Option<Arc<str>> {
         match &locked(&self.0.state).refusal {

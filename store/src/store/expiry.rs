@@ -36,7 +36,28 @@ impl Drop for ChannelUse {
     }
 }
 
+/// Lets the idle time of an unsealed channel begin anew whenever it runs out, until this is dropped. Made by [`Store::open_sender`].
+///
+/// Unlike a [`ChannelUse`] it stores nothing when it begins, since a program may open a sender for each record.
+#[derive(derive_more::Debug)]
+#[debug("OpenSender({})", _0.id)]
+pub struct OpenSender(Arc<Channel>);
+
+impl Drop for OpenSender {
+    fn drop(&mut self) {
+        locked(&self.0.uses).senders -= 1;
+    }
+}
+
 impl Store {
+    /// Keeps a channel for a sender that may be quiet for long, if the channel exists. Never blocks.
+    #[must_use]
+    pub fn open_sender(&self, name: &ChannelName) -> Option<OpenSender> {
+        let channel = self.channel(name)?;
+        locked(&channel.uses).senders += 1;
+        Some(OpenSender(channel))
+    }
+
     /// Durably sets the expiry of all channels to "never", and returns those that had one. Opens no log. Blocks on the disk.
     pub(crate) fn lift_expiry(&self) -> Result<Vec<(ChannelName, Settings)>, StoreError> {
         // A channel without a stored expiry would get that of its PUT again (spec/31-http.md).
@@ -237,6 +258,10 @@ impl Store {
         }
         let date = slot.expiry.as_ref().and_then(|expiry| expiry.settings.expires_at());
         if date.is_none_or(|date| date > self.0.env.options.clock.now()) {
+            if locked(&channel.uses).senders > 0 && !slot.log.as_ref().is_some_and(Log::is_sealed) {
+                locked(&channel.uses).last = Some((self.reading(), Duration::ZERO));
+                return Ok(());
+            }
             let log = slot.log.clone().map_or_else(|| self.load_for_upkeep(slot), Ok)?;
             let end = log.queued();
             if !is_due(slot) {

@@ -91,6 +91,8 @@ pub(super) struct Held {
 pub(super) struct Uses {
     /// The receivers and groups of workers that it has now.
     pub(super) readers: usize,
+    /// The [senders](super::OpenSender) that keep it.
+    pub(super) senders: usize,
     /// A moment, and how long the channel had been unused by then.
     pub(super) last: Option<(Reading, Duration)>,
 }

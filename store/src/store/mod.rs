@@ -77,7 +77,7 @@ use changes::ChangeOrder;
 use channel::{Channel, Channels, Origin};
 pub use creation_order::{CreatedChannels, CreationTicket};
 pub use ends::EndWatcher;
-pub use expiry::ChannelUse;
+pub use expiry::{ChannelUse, OpenSender};
 use identity::Identities;
 use lifetime::Expiry;
 use shared_sync::SharedSync;
@@ -414,6 +414,17 @@ impl Store {
             let log = locked(&channel.slot).log.clone()?;
             log.0.lost().map(|(from, cause)| (log.name().clone(), from, cause))
         })
+    }
+
+    /// The logs with queued records that the store's threads have yet to write. May wait for the disk.
+    #[doc(hidden)]
+    pub fn unwritten_logs(&self) -> Vec<crate::Log> {
+        if self.0.env.options.commit == Commit::Manual {
+            return Vec::new();
+        }
+        let channels = self.all_channels();
+        let logs = channels.iter().filter_map(|channel| locked(&channel.slot).log.clone());
+        logs.filter(|log| log.written() < log.queued()).collect()
     }
 
     /// Returns true if a log cannot write its queue for now, so that [`close`](Self::close) would lose records. May wait for the disk.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use netchan_node::Node;
 use netchan_node::api::prelude::{ErrorKind, NewRecord, Start};
 
-use crate::pair::{Pair, open, open_sender, payload, receives, send, start, try_start};
+use crate::pair::{Pair, open, open_sender, payload, receives, report_of, send, start, try_start};
 use crate::runtime::TestRuntime;
 
 /// Longer than any step takes on a slow and busy machine.
@@ -55,7 +55,7 @@ pub fn shutdown_delivers_records_and_reports_the_undelivered<S: TestRuntime, R: 
 
     let unsent = open_sender(pair.client.sender(pair.target("nobody")));
     (0..7).for_each(|number| drop(send::<R>(&unsent, payload(number))));
-    let left = R::wait(|| pair.client.shutdown(Duration::from_millis(1))).unwrap();
+    let left = report_of(R::wait(|| pair.client.shutdown(Duration::from_millis(1))));
     assert_eq!((left.connections, left.records), (1, 7));
 }
 
@@ -97,7 +97,7 @@ pub fn a_closed_node_frees_its_port_and_directory<S: TestRuntime, R: TestRuntime
             _ => drop((server, log)),
         }
         drop((receiver, client));
-        // Dropping does not wait, so the port is closed a little later.
+        // Dropping waits only for queued records, so the port is closed a little later.
         let began = Instant::now();
         while TcpStream::connect(address).is_ok() {
             assert!(began.elapsed() < LONG, "somebody listens still");

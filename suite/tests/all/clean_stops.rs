@@ -108,7 +108,7 @@ fn a_shutdown_reports_records_that_their_node_has_lost_unless_a_flush_has() {
         let _restored = hub("backup");
         sender.send("kept").unwrap().written().unwrap();
         assert!(!flushes || sender.flush().is_err());
-        assert_eq!(node.shutdown(DEADLINE).unwrap().records, u64::from(!flushes));
+        assert_eq!(netchan_suite::report_of(node.shutdown(DEADLINE)).records, u64::from(!flushes));
     }
 }
 

@@ -7,6 +7,7 @@ mod builders;
 mod clean_stops;
 #[cfg(unix)]
 mod copies;
+mod endings;
 mod given_listener;
 mod in_memory;
 mod moved_values;

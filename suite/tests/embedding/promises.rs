@@ -83,7 +83,7 @@ fn shutdown_counts_the_refused_records_of_a_dropped_sender() {
                 assert_eq!(sender.flush().await.is_ok(), cell.place == Place::ThisProcess);
             }
         }
-        assert_eq!(cell.node.shutdown(PATIENCE).await?.records, untold);
+        assert_eq!(netchan_suite::report_of(cell.node.shutdown(PATIENCE).await).records, untold);
         Ok(())
     });
 }

@@ -34,7 +34,7 @@ fn joined<Rt: TestRuntime>(seed: &Node<Rt>) -> Members<Rt> {
     let members = start(builder::<Rt>()).members().unwrap();
     members.add_seed(seed.local_addr().unwrap().to_string()).unwrap();
     for members in [members.clone(), seed.members().unwrap()] {
-        Rt::wait(move || members.next_event());
+        Rt::wait(move || members.next_event()).unwrap();
     }
     members
 }
@@ -51,7 +51,7 @@ fn send<Rt: TestRuntime>(from: &Members<Rt>, to: NodeId, len: usize) -> Result<(
 /// The length of the next message, whose bytes are checked.
 fn recv<Rt: TestRuntime>(members: &Members<Rt>) -> usize {
     let members = members.clone();
-    let bytes = Rt::wait(move || members.recv()).bytes;
+    let bytes = Rt::wait(move || members.recv()).unwrap().bytes;
     assert!(bytes == message(bytes.len()));
     bytes.len()
 }

@@ -90,7 +90,7 @@ impl<Rt: TestRuntime> Host<Rt> {
 
     fn next_event(&self) -> MemberEvent {
         let members = self.members.clone();
-        Rt::wait(move || members.next_event())
+        Rt::wait(move || members.next_event()).unwrap()
     }
 
     fn send(&self, to: NodeId, message: &'static str) -> Result<(), ErrorKind> {
@@ -100,7 +100,7 @@ impl<Rt: TestRuntime> Host<Rt> {
 
     fn recv(&self) -> (NodeId, Vec<u8>) {
         let members = self.members.clone();
-        let message = Rt::wait(move || members.recv());
+        let message = Rt::wait(move || members.recv()).unwrap();
         (message.from, message.bytes.to_vec())
     }
 }
@@ -168,7 +168,7 @@ fn a_program_that_takes_over_the_data_directory_goes_on_as_a_member<Rt: TestRunt
     let b = Host::start_in(Arc::clone(&holder.dir), "b", &[&a]);
     assert!(matches!(b.next_event(), MemberEvent::Joined(member) if member.name == "a"));
     let members = b.members.clone();
-    let waiting = std::thread::spawn(move || Rt::wait(move || members.next_event()));
+    let waiting = std::thread::spawn(move || Rt::wait(move || members.next_event()).unwrap());
     let before = b.node.id();
     until(Duration::from_secs(5), "a knows b", || a.known() == names(&["b"]));
     assert_eq!(a.send(before, "unread"), Ok(()));

@@ -17,6 +17,7 @@ use crate::connect::existing;
 use crate::exit::Exit;
 use crate::input::Step;
 use crate::input::files::{self, Reading};
+use crate::open_nodes;
 use crate::stop::Stop;
 use crate::terminal::formats;
 use crate::terminal::status::{self, Status};
@@ -60,7 +61,7 @@ pub(super) async fn run(args: &args::Send, target: &Target, status: Status) -> R
             return Ok(exit);
         }
     };
-    let stopped = node.shutdown(SHUTDOWN).await;
+    let stopped = open_nodes::shut_down(&node, SHUTDOWN).await;
     match appended {
         Err(error) if matches!(error.kind(), ErrorKind::Conflict { .. }) => {
             status::fail(format_args!(

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use netchan::{AsRecord, Counter, Error, ErrorKind, Node, Sender, Sent, Target, WhenFull};
 use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::time::{Instant, sleep, timeout};
@@ -74,14 +75,56 @@ pub(super) async fn report(
             if !is_waiting(sender).await {
                 continue;
             }
-            // Another node that refuses records is reported as a lost connection.
-            let is_refused = waits && sender.publisher().is_none();
-            if let Some(text) = describe(node, target, sender, is_refused).await {
+            if let Some(text) = describe(node, target, sender, waits).await {
                 status.warn(text);
                 pending::<!>().await;
             }
         }
     }
+}
+
+/// Ready with an error when another node has had no space for its queued records for as long as `patience`. It cannot refuse those that
+/// it had taken before another program filled the volume, so its senders would wait for ever.
+pub(super) async fn stuck(
+    node: &Node,
+    target: &Target,
+    senders: OpenLogs,
+    patience: Option<Duration>,
+) -> anyhow::Error {
+    let Some(patience) = patience else { return pending().await };
+    let mut since = Instant::now();
+    loop {
+        sleep(PATIENCE).await;
+        if !has_stuck_sender(node, target, &senders).await {
+            since = Instant::now();
+        } else if since.elapsed() >= patience {
+            return anyhow!(
+                "the volume of {target} is full. Its node stores the records that it has queued if it gets space before it stops; to wait \
+                 for that, give a longer --wait, such as 1h"
+            );
+        }
+    }
+}
+
+/// Leaves out channels whose senders are meant to wait.
+async fn has_stuck_sender(node: &Node, target: &Target, senders: &OpenLogs) -> bool {
+    for sender in &senders.now() {
+        if is_waiting(sender).await
+            && let Ok(stored) = node.settings(name_of(target, sender)).await
+            && retention(&stored.settings).when_full != WhenFull::Block
+            && is_stuck(node, target, sender).await
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns true if the log is another node's, and takes nothing while its volume is full.
+async fn is_stuck(node: &Node, target: &Target, sender: &Sender) -> bool {
+    sender.publisher().is_some()
+        && has_no_space_left(node, target).await
+        && stands_still(node, &name_of(target, sender)).await
 }
 
 /// Whether records have waited for a while.
@@ -104,15 +147,13 @@ fn name_of(target: &Target, sender: &Sender) -> String {
 }
 
 /// What fills the channel, and what to do. `None` if it has room, or its node does not say.
-async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: bool) -> Option<String> {
+async fn describe(node: &Node, target: &Target, sender: &Sender, waits: bool) -> Option<String> {
+    // Another node that refuses records is reported as a lost connection.
+    let is_refused = waits && sender.publisher().is_none();
     let log = name_of(target, sender);
     let retention = retention(&node.settings(&log).await.ok()?.settings);
     if retention.when_full != WhenFull::Block && !is_refused {
-        // It cannot refuse the records that it has queued before another program took the space.
-        let is_stuck = sender.publisher().is_some()
-            && has_no_space_left(node, target).await
-            && stands_still(node, &log).await;
-        return is_stuck.then(|| {
+        return (waits && is_stuck(node, target, sender).await).then(|| {
             format!("the volume of {target} is full. Records that it has queued wait until there is space")
         });
     }

@@ -176,6 +176,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         biased;
         end = deliver(&mut sending, (&input, steps, is_piped), channel, &mut stop) => Ok(end),
         error = &mut lost => Err(error),
+        error = full::stuck(&node, &target, logs.clone(), space_patience(&args)) => Err(error),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
@@ -250,7 +251,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
     // The node's own end is no lost connection.
     drop(lost);
-    let stopped = node.shutdown(deadline).await;
+    let stopped = open_nodes::shut_down(&node, deadline).await;
     // The shutdown may have delivered further records.
     sending.finish_acks(Duration::ZERO).await;
     // An error of the shutdown would hide why sending failed.
@@ -300,6 +301,11 @@ fn waits_for_space(args: &args::Send) -> bool {
     let keeping = &args.keeping;
     let fails = keeping.has("--when-full") && keeping.limits.when_full == Some(args::WhenFull::Fail);
     args.wait.is_some() || (args.follow && !fails)
+}
+
+/// The time for which records may wait for space. `None` is for ever.
+fn space_patience(args: &args::Send) -> Option<Duration> {
+    if waits_for_space(args) { args.wait } else { Some(Duration::ZERO) }
 }
 
 /// Applies the settings to a channel on a node that could not be reached before the sender was open, as soon as it can be. Returns

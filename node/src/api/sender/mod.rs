@@ -40,8 +40,8 @@ use crate::typed::not_encrypted;
 
 /// Sends into a channel. Cheap to clone; clones send into the same channel.
 ///
-/// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
-/// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
+/// After the last clone is dropped, records are still written or delivered while the program runs. [`Node`](crate::Node) tells what
+/// happens at its end. They survive a crash only once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
 ///
 /// # Examples
 /// Sending only queues a record. Send many and wait once, so that they share a sync to disk.
@@ -63,8 +63,8 @@ pub struct Sender {
     /// The destination that it was opened with.
     to: Destination,
     borrowed: Option<Arc<borrowed::Borrowed>>,
-    /// The node that serves the log, which lives as long as this.
-    _node: Option<Arc<dyn Any + Send + Sync>>,
+    /// Keeps its node, and a channel of that node, for as long as this lives.
+    _kept: Option<Arc<dyn Any + Send + Sync>>,
     /// How to call the channel's workers.
     callers: Option<Arc<Callers>>,
     /// Set in the sender that an encrypting handle dereferences to.
@@ -94,7 +94,7 @@ impl Sender {
     }
 
     fn new(to: Destination) -> Sender {
-        Sender { to, borrowed: None, _node: None, callers: None, refuses_bytes: false, sends: Sends::Bytes }
+        Sender { to, borrowed: None, _kept: None, callers: None, refuses_bytes: false, sends: Sends::Bytes }
     }
 
     /// A clone that stores no payloads.
@@ -153,9 +153,9 @@ impl Sender {
         self
     }
 
-    /// Keeps `node` alive as long as the sender and its clones.
-    pub(crate) fn holding(self, node: Arc<dyn Any + Send + Sync>) -> Sender {
-        Sender { _node: Some(node), ..self }
+    /// Keeps `kept` alive as long as the sender and its clones.
+    pub(crate) fn holding(self, kept: Arc<dyn Any + Send + Sync>) -> Sender {
+        Sender { _kept: Some(kept), ..self }
     }
 
     /// Sets how to call the channel's workers.

@@ -200,6 +200,21 @@ impl HoldersCore {
         }
     }
 
+    /// Ends the receiver with an error. Returns false if it is over already.
+    pub(crate) fn end(&mut self, why: Error) -> bool {
+        if self.is_over() {
+            return false;
+        }
+        self.unanswered.get_or_insert(self.now);
+        self.failure = Some(why);
+        true
+    }
+
+    /// Returns true if it has ended, or only has errors left to give out.
+    pub(crate) fn is_over(&self) -> bool {
+        self.has_ended || self.failure.is_some()
+    }
+
     /// Whether [`next`](Self::next) has given the end, or the error that ended it.
     pub fn has_ended(&self) -> bool {
         self.has_ended

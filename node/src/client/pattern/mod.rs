@@ -433,6 +433,11 @@ impl PatternCore {
         matches!(self.phase, Phase::Over)
     }
 
+    /// Returns true if an error has ended it, and was not given out yet.
+    pub(crate) fn is_failing(&self) -> bool {
+        matches!(self.phase, Phase::Failing(_))
+    }
+
     /// No other connection would cure this error.
     fn fail(&mut self, error: Error) {
         let error = self.reconnect.name_peer(error);

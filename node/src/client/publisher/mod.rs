@@ -11,6 +11,7 @@
 //! | `options` | what to publish to, and how |
 //! | `handle` | the half for senders |
 //! | `queue`, `waiters` | records that are not acknowledged, and the tasks that wait for them |
+//! | `untold` | the warning of records that may be lost |
 //! | `stream`, `frames`, `patience`, `speed` | the driven half: its stream and requests, their frames, when it gives up, and whether it is fast |
 //! | `link` | the connection, which publishers to one node share |
 //! | `driver` | a link with one publisher, for programs that drive it themselves |
@@ -26,6 +27,7 @@ mod patience;
 mod queue;
 mod speed;
 mod stream;
+mod untold;
 mod waiters;
 
 pub use self::driver::PublisherCore;
@@ -35,4 +37,5 @@ pub use self::options::PublisherOptions;
 pub use self::queue::Producer;
 pub(crate) use self::queue::{MemoryBudget, Refused, SendQueue};
 pub(crate) use self::stream::PublisherStream;
+pub(crate) use self::untold::Untold;
 pub(crate) use self::waiters::Ticket;

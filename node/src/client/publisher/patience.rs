@@ -10,6 +10,9 @@ use crate::error::{Error, Subject};
 
 /// The time within which a node that reads its connection shows that it is alive.
 const JOIN_TIME: Duration = Duration::from_secs(5);
+/// A publisher that has nothing to send looks this often whether a task has begun to wait for its node. Only records and requests wake
+/// it, since a wake-up for each wait would slow down senders that have a connection.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Patience {
@@ -21,6 +24,8 @@ pub(super) struct Patience {
     /// The same, from the handshake until the first frame of the stream: a node that refuses to serve does not count as reached.
     unserved_since: Option<Instant>,
     last_loss: Option<Error>,
+    /// It has nothing to send, so its time does not run.
+    is_resting: bool,
     /// The time at which it leaves the connection that it has joined, unless the node is heard there.
     pub(super) dials_at: Option<Instant>,
 }
@@ -38,9 +43,32 @@ impl Patience {
 
     /// The start of an attempt is no step. Otherwise a peer that never answers would get twice the limit.
     pub(super) fn deadline(&self, link: &Reconnect) -> Option<Instant> {
+        if self.is_resting {
+            return None;
+        }
         let (since, limit) = self.unreachable_since.zip(self.limit)?;
         let time = if link.is_connecting() { limit.max(self.step_time) } else { limit };
         Some(link.last_step().map_or(since, |step| step.max(since)).plus(time))
+    }
+
+    /// Returns true if it has a limit, and no node.
+    pub(super) fn may_give_up(&self) -> bool {
+        self.limit.is_some() && self.unreachable_since.is_some()
+    }
+
+    /// Stops its time. Returns when to look again whether it needs the node.
+    pub(super) fn rest(&mut self, now: Instant) -> Instant {
+        self.is_resting = true;
+        now.plus(LOOK_INTERVAL)
+    }
+
+    /// Lets its time begin anew, if it has rested. Returns true if so.
+    pub(super) fn end_rest(&mut self, now: Instant) -> bool {
+        let has_rested = std::mem::take(&mut self.is_resting);
+        if has_rested {
+            self.unreachable_since = Some(now);
+        }
+        has_rested
     }
 
     /// It has joined a connection that may be dead.

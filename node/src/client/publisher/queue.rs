@@ -11,7 +11,6 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker, ready};
 
 use netchan_proto::client::parts::{Outbox, Queued};
@@ -24,6 +23,7 @@ use self::budget::Loan;
 pub(crate) use self::budget::MemoryBudget;
 use self::refusals::Refusals;
 pub(crate) use self::refusals::Reports;
+use super::untold::Untold;
 use super::waiters::{Ticket, Waiters};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Events, Source};
@@ -94,6 +94,8 @@ struct State {
     loan: Option<Loan>,
     /// It has had a loan, which is returned when it ends.
     is_of_push: bool,
+    /// Its channel is on this machine.
+    is_here: bool,
     /// The first sequence that is not written, and the first that is not durable.
     written: u64,
     durable: u64,
@@ -134,7 +136,7 @@ struct State {
     /// Why the publisher has ended. Records that are not acknowledged by then never will be.
     ended: Option<Error>,
     /// Gets the unacknowledged records when the queue is dropped. Removed once the program was given the error.
-    untold: Option<Arc<AtomicU64>>,
+    untold: Option<Arc<Untold>>,
     waiting_written: Waiters,
     waiting_durable: Waiters,
     /// Senders that wait until there is room.
@@ -218,6 +220,26 @@ impl SendQueue {
     /// Returns true if it belongs to a push, whose source keeps the records that fail here.
     pub(crate) fn is_of_push(&self) -> bool {
         lock(&self.state).is_of_push
+    }
+
+    /// Notes that its channel is on this machine.
+    pub(crate) fn set_here(&self) {
+        lock(&self.state).is_here = true;
+    }
+
+    /// The number of records that this machine has yet to write, unless they are those of a push. `waker` is woken when some are
+    /// written.
+    pub(crate) fn unwritten_here(&self, waker: &Waker) -> u64 {
+        let mut state = lock(&self.state);
+        if !state.is_here || state.is_of_push || state.ended.is_some() {
+            return 0;
+        }
+        let written = state.written;
+        let unwritten = state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(written));
+        if unwritten > 0 {
+            state.waiting_written.wait(written, &mut None, waker);
+        }
+        unwritten
     }
 
     /// The log that was opened last.
@@ -342,8 +364,25 @@ impl SendQueue {
     }
 
     /// Adds the records that fail to `counter` in the end, and warns of them, unless the program has got their error.
-    pub(crate) fn count_untold_in(&self, counter: Option<Arc<AtomicU64>>) {
+    pub(crate) fn count_untold_in(&self, counter: Option<Arc<Untold>>) {
         lock(&self.state).untold = counter;
+    }
+
+    /// Warns once of the records that the node does not have, unless the program has got their error.
+    pub(crate) fn warn_of_untold(&self) {
+        let records = self.unacknowledged() + self.lost_untold();
+        if records == 0 {
+            return;
+        }
+        let mut state = lock(&self.state);
+        let Some(untold) = state.untold.take() else { return };
+        let why = state.ended.clone().unwrap_or_else(|| {
+            let text =
+                "the node was dropped, and sends them only while the program runs; call Node::shutdown first";
+            Error::new(ErrorKind::Closed, text).of(&self.name)
+        });
+        drop(state);
+        untold.add(records, why);
     }
 
     /// Returns true if the publisher has ended, and the program has got the error.
@@ -487,6 +526,18 @@ impl SendQueue {
         let item = state.outbox.take();
         state.is_idle = item.is_none();
         item
+    }
+
+    /// Returns true if it has records or notes, or a task waits for the node. Otherwise the next record wakes the driver.
+    pub(super) fn needs_node(&self) -> bool {
+        let mut state = lock(&self.state);
+        let awaits_beginning = state.producer.is_none() && !state.waiting_state.is_empty();
+        let is_awaited =
+            awaits_beginning || !state.waiting_room.is_empty() || !state.waiting_durable.is_empty();
+        // A push has promised to end when its destination is away.
+        let needs_node = is_awaited || state.is_closing || state.is_of_push || !state.outbox.is_empty();
+        state.is_idle |= !needs_node;
+        needs_node
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -676,11 +727,7 @@ impl SendQueue {
 
 impl Drop for SendQueue {
     fn drop(&mut self) {
-        let (records, state) = (self.unacknowledged() + self.lost_untold(), lock(&self.state));
-        if let (Some(counter), Some(error), 1..) = (&state.untold, &state.ended, records) {
-            tracing::warn!(records, %error, "a sender has ended with records that may be lost");
-            counter.fetch_add(records, Ordering::Relaxed);
-        }
+        self.warn_of_untold();
     }
 }
 

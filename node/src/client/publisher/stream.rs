@@ -125,6 +125,11 @@ impl PublisherStream {
         !self.publication.is_at_rest() || !self.requests.is_empty()
     }
 
+    /// Returns true if it has something to send, or the program waits for an answer.
+    pub(super) fn needs_node(&self) -> bool {
+        !self.publication.is_empty() || !self.requests.is_empty() || self.queue.needs_node()
+    }
+
     pub(super) fn owns(&self, id: StreamId) -> bool {
         self.publication.stream_id() == Some(id) || self.requests.iter().any(|it| it.stream == Some(id))
     }

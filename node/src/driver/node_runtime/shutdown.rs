@@ -4,14 +4,13 @@
 //! they may publish to this very node, need the cluster to find their channel, or have to take over the data directory. With a shared
 //! directory, the workers of other machines finish next. Then it tells its peers, ends its tasks, and closes the directory.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use netchan_proto::Instant;
 
 use crate::client::jobs::{Closing, HoldsJobs};
-use crate::client::publisher::SendQueue;
+use crate::client::publisher::{SendQueue, Untold};
 use crate::driver::tasks::Tasks;
 use crate::driver::{NodeRuntime, Runtime, ShutdownReport};
 use crate::error::Error;
@@ -43,16 +42,26 @@ pub(super) struct Shutdown<Task> {
     publishers: Tasks<Task>,
     /// Each call has a task, which goes on if its future is dropped.
     calls: Tasks<Task>,
+    /// The failed records of publishers that are gone, and whose error the program never got.
+    pub(super) untold: Arc<Untold>,
 }
 
-impl<Task> Default for Shutdown<Task> {
-    fn default() -> Shutdown<Task> {
+impl<Task> Shutdown<Task> {
+    pub(super) fn new(uses_stderr: bool) -> Shutdown<Task> {
         Shutdown {
             state: Mutex::default(),
             workers: Tasks::default(),
             publishers: Tasks::default(),
             calls: Tasks::default(),
+            untold: Arc::new(Untold::new(uses_stderr)),
         }
+    }
+
+    /// The queues of all publishers.
+    pub(super) fn queues(&self) -> Vec<Arc<SendQueue>> {
+        let state = lock(&self.state);
+        let delivering = state.deliveries.iter().map(|delivery| Arc::clone(&delivery.queue));
+        state.queues.iter().filter_map(Weak::upgrade).chain(delivering).collect()
     }
 }
 
@@ -62,8 +71,6 @@ struct State {
     /// The queues of publishers, until the shutdown moves them to `deliveries`.
     queues: Vec<Weak<SendQueue>>,
     deliveries: Vec<Delivery>,
-    /// The failed records of publishers that are gone, and whose error the program never got.
-    untold: Arc<AtomicU64>,
     callers: Vec<Weak<dyn Closing>>,
     /// The queues of workers, until the shutdown moves them to `draining`.
     workers: Vec<Weak<dyn HoldsJobs>>,
@@ -116,7 +123,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if state.stage != Stage::Running {
             return queue.begin_close();
         }
-        queue.count_untold_in((!queue.is_of_push()).then(|| Arc::clone(&state.untold)));
+        queue.count_untold_in((!queue.is_of_push()).then(|| Arc::clone(&self.shutdown.untold)));
         state.queues.retain(|queue| queue.strong_count() > 0);
         state.queues.push(Arc::downgrade(queue));
     }
@@ -157,9 +164,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
         let (runtime, began, (reply, result)) = (Arc::clone(&self), self.now(), oneshot());
         self.shutdown.calls.add(Rt::spawn(Box::pin(async move {
+            let untold = Arc::clone(&runtime.shutdown.untold);
             let result = runtime.finish_shutdown(began, deadline, draining).await;
             match result {
-                Err(error) if !reply.is_awaited() => tracing::error!(%error, "the shutdown has failed"),
+                Err(error) if !reply.is_awaited() => {
+                    untold.warn(format_args!("the shutdown has failed: {error}"))
+                }
                 result => reply.send(result),
             }
         })));
@@ -238,19 +248,28 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let connections = self.tasks.end(until, self.runtime.timer()).await
             + workers.end(until, self.runtime.timer()).await
             + publishers.end(until, self.runtime.timer()).await;
+        // Only now, since jobs receive, and publishers ask, until their tasks have ended.
+        self.ending.end();
 
         let jobs = late.max(unfinished());
         if jobs > 0 {
             tracing::warn!(jobs, "the node has shut down with jobs that may run again");
         }
-        let untold = lock(&self.shutdown.state).untold.load(Ordering::Relaxed);
-        let records = untold + deliveries.iter().map(Delivery::report).sum::<u64>();
+        let records = self.shutdown.untold.records() + deliveries.iter().map(Delivery::report).sum::<u64>();
         let node = self.node();
         if node.has_directory() {
             Rt::spawn_blocking(move || node.close()).await??;
         }
         lock(&self.committer).take();
-        self.lost_at_return.get().cloned().map_or(Ok(ShutdownReport { connections, records, jobs }), Err)
+        if let Some(error) = self.lost_at_return.get() {
+            return Err(error.clone());
+        }
+        let report = ShutdownReport { connections, records, jobs };
+        // Jobs that are left run again, so they are no loss.
+        if records > 0 {
+            report.into_result()?;
+        }
+        Ok(report)
     }
 
     fn stop_serving(&self, until: Instant, deadline: Duration) {

@@ -84,6 +84,7 @@ pub(in crate::server) fn claim(
     }
     let in_use =
         note.as_ref().filter(|note| has_content(note)).and_then(|_| begin_use(node, &log, open.producer));
+    let sender = (open.create && !is_reserved).then(|| store.open_sender(&open.name)).flatten();
     let opened = PublishOpened {
         log: log.id(),
         epoch: log.epoch(),
@@ -96,7 +97,7 @@ pub(in crate::server) fn claim(
         rules: log.rules(),
     };
     // A reserved producer knows its place from its note, and not from its sequences.
-    Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, in_use, opened })
+    Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, in_use, sender, opened })
 }
 
 fn is_reserved(producer: ProducerId) -> bool {

@@ -86,7 +86,8 @@ impl Cluster {
         let address = self.state().address_of(member);
         while let Ok(me) = members.me() {
             self.set_view(member, Some(View { me, address, others: members.list() }));
-            let (what, other) = match members.next_event().await {
+            let Some(event) = members.next_event().await else { return };
+            let (what, other) = match event {
                 MemberEvent::Failed(other) => ("has failed", other),
                 MemberEvent::Left(other) => ("has left", other),
                 MemberEvent::Joined(other) | MemberEvent::Changed(other) => ("runs", other),

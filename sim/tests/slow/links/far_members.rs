@@ -37,7 +37,7 @@ async fn start(asker: Asker) -> Node<Sim> {
     let node = member(ASKER).await;
     let members = node.members().unwrap();
     while members.list().len() < 3 {
-        timeout(PATIENCE, members.next_event()).await.expect("the members find each other");
+        timeout(PATIENCE, members.next_event()).await.flatten().expect("the members find each other");
     }
     node
 }
@@ -103,7 +103,7 @@ fn far_members_do_not_declare_each_other_failed() {
         let (members, since) = (node.members().unwrap(), now());
         let mut failures = 0;
         while now().since(since) < 60 * SECOND {
-            let event = timeout(SECOND, members.next_event()).await;
+            let event = timeout(SECOND, members.next_event()).await.flatten();
             failures += usize::from(matches!(event, Some(MemberEvent::Failed(_))));
         }
         assert_eq!((failures, members.list().len()), (0, 3));

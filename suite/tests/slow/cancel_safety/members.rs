@@ -25,7 +25,7 @@ pub(crate) async fn talk<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
             if let Some(event) =
                 counts.cut("Members::next_event", DropAfter::random(rng), waiting).await.ready()
             {
-                break event;
+                break event.unwrap();
             }
         };
         assert!(matches!(&event, MemberEvent::Joined(member) if member.node == other.id()), "{event:?}");
@@ -51,7 +51,7 @@ pub(crate) async fn talk<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     while received.last() != Some(&(count - 1)) {
         let waiting = A::future(receiver.recv());
         let message = counts.cut("Members::recv", DropAfter::random_bounded(rng), waiting).await.ready();
-        received.extend(message.map(|message| message.bytes[0]));
+        received.extend(message.map(|message| message.unwrap().bytes[0]));
     }
     assert!(received.is_sorted_by(|one, next| one < next), "{received:?}");
     assert!(confirmed.iter().all(|number| received.contains(number)), "{confirmed:?} of {received:?}");

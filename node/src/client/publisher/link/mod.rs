@@ -179,6 +179,22 @@ impl Link {
         self.streams.wake_all().for_each(PublisherStream::forget_connection);
     }
 
+    /// Lets the time to give up run only for publishers that need the node.
+    fn rest_if_unneeded(&mut self, now: Instant) {
+        let mut look_at = None;
+        for stream in self.streams.awake_mut().filter(|stream| stream.patience.may_give_up()) {
+            if !stream.needs_node() {
+                look_at = Some(stream.patience.rest(now));
+            } else if stream.patience.end_rest(now) {
+                // The pause between attempts may have grown longer than its limit.
+                self.reconnect.retry_now();
+            }
+        }
+        if let Some(at) = look_at {
+            self.wake_at(at);
+        }
+    }
+
     /// A longer heartbeat applies only while nothing waits for the node.
     fn expect_answers(&mut self) {
         if self.reconnect.node().heartbeat().is_some()
@@ -289,6 +305,7 @@ impl Machine for Link {
         self.remove_finished();
         self.count_control_frames(now);
         self.expect_answers();
+        self.rest_if_unneeded(now);
         self.streams.put_idle_to_sleep();
         if has_more {
             waker.wake_by_ref();
