@@ -117,7 +117,8 @@ impl<Rt: Runtime> PushBuilder<Rt> {
         self
     }
 
-    /// Passes the errors after which the push goes on to `listener`, instead of logging them as warnings:
+    /// Passes the errors after which the push goes on to `listener`, instead of logging them as warnings. A loss that no log would show
+    /// otherwise goes to stderr.
     ///
     /// - [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] tell of records that the source no longer has.
     /// - [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come as for a [receiver](crate::PatternBuilder::report_deletions), after
@@ -202,12 +203,14 @@ impl<Rt: Runtime> Push<Rt> {
         if let Some(listener) = &mut *lock(&self.on_error) {
             return listener(error);
         }
-        tracing::warn!(%error, "the push goes on after an error");
         let is_loss = error.kind().is_loss()
             || error.kind() == ErrorKind::MissedDeletions
             || error.why() == Some(ErrorCause::UnknownEnd);
         if is_loss {
+            self.runtime.warn_of_loss(&error);
             lock(&self.untold_loss).get_or_insert(error);
+        } else {
+            tracing::warn!(%error, "the push goes on after an error");
         }
     }
 

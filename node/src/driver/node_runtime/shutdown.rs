@@ -117,6 +117,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.shutdown.publishers.add(Rt::spawn(Box::pin(task)));
     }
 
+    /// Warns of lost records, on stderr if no log would show that.
+    pub(crate) fn warn_of_loss(&self, loss: &Error) {
+        self.shutdown.untold.warn(loss);
+    }
+
     /// Has a publisher finish at the shutdown.
     pub(in crate::driver) fn deliver_at_shutdown(&self, queue: &Arc<SendQueue>) {
         let mut state = lock(&self.shutdown.state);
