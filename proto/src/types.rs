@@ -194,6 +194,26 @@ pub struct Position {
     pub offset: Offset,
 }
 
+impl Position {
+    /// Added to the offset of a restored cursor. No log reaches it, and the sum still fits the signed integers of databases.
+    const RESTORED: u64 = 1 << 62;
+
+    /// The position at which a receiver is told that the log was rolled back to this one (NC-POS-036).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restored(self) -> Position {
+        Position { offset: Offset(self.offset.0 | Position::RESTORED), ..self }
+    }
+
+    /// The position from which [`restored`](Self::restored) has made this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before_restore(self) -> Option<Position> {
+        let offset = self.offset.0.checked_sub(Position::RESTORED)?;
+        (offset < Position::RESTORED).then_some(Position { offset: Offset(offset), ..self })
+    }
+}
+
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.log, self.epoch.0, self.offset)

@@ -17,6 +17,7 @@ use crate::{LogError, StoreError};
 
 mod groups;
 pub(crate) mod patterns;
+pub(crate) mod restored;
 
 pub use self::groups::{GroupState, StoredGroup};
 
@@ -175,6 +176,8 @@ impl Cursors {
     /// `create`, if given. With a generation in `own`, fails if another receiver has taken the cursor since that one; it may be repeated
     /// if its result was lost. Durable when this returns. Blocks on the disk.
     ///
+    /// After a restore, the returned position leads to a roll-back, until the cursor is committed or set.
+    ///
     /// # Errors
     /// [`CursorError::NoCursor`], [`CursorError::Taken`], [`CursorError::OfGroup`], [`CursorError::TooMany`], [`CursorError::Store`].
     pub fn take(
@@ -198,7 +201,7 @@ impl Cursors {
             cursor.previous = own.unwrap_or(0);
             cursor.info.generation = next_generation(values, now);
             cursor.info.taken = cursor.info.generation;
-            Ok((cursor.info.clone(), changes(values, &cursor)))
+            Ok((restored::for_receiver(values, &cursor.info), changes(values, &cursor)))
         })
     }
 
@@ -225,13 +228,18 @@ impl Cursors {
                 (info.generation, info.taken) = (generation, generation);
                 (info.position, info.moved) = (position.clone(), now);
                 let cursor = StoredCursor { info, previous: 0, group: Vec::new() };
-                return Ok((cursor.info.clone(), changes(values, &cursor)));
+                return Ok((cursor.info.clone(), changes_of_move(values, &cursor)));
             }
             let mut cursor = found.ok_or_else(|| CursorError::NoCursor(key.clone()))?;
             let info = &mut cursor.info;
             if generation != info.generation {
                 let is_mine = generation == info.taken || generation > last_generation(values);
                 return Err(if is_mine { CursorError::Moved } else { CursorError::Taken }(key.clone()));
+            }
+            // A receiver of several channels commits all their positions, also one whose roll-back it has yet to get.
+            let pending = restored::pending_roll_back(values, info);
+            if pending.is_some() && pending == position.only() {
+                return Ok((restored::for_receiver(values, info), Vec::new()));
             }
             let to = valid_in_log(log, position)?;
             if !info.position.is_empty() {
@@ -244,11 +252,12 @@ impl Cursors {
                 }
             }
             if info.position == *position {
-                return Ok((cursor.info, Vec::new()));
+                return Ok((cursor.info, Vec::from_iter(restored::unmark(values, key))));
             }
             (info.position, info.moved) = (position.clone(), now);
-            let change = (key_of(key), Some(encode(&cursor)));
-            Ok((cursor.info, vec![change]))
+            let mut changes = vec![(key_of(key), Some(encode(&cursor)))];
+            changes.extend(restored::unmark(values, key));
+            Ok((cursor.info, changes))
         })
     }
 
@@ -284,7 +293,7 @@ impl Cursors {
             if cursor.is_group() {
                 cursor.group = position.only().map(groups::encode_next).unwrap_or_default();
             }
-            Ok((cursor.info.clone(), changes(values, &cursor)))
+            Ok((cursor.info.clone(), changes_of_move(values, &cursor)))
         })
     }
 
@@ -303,7 +312,7 @@ impl Cursors {
             let mut cursor = moved(values, find_for_receiver(values, key)?, key, position, create, now)?;
             // No receiver has this generation, so it only keeps groups away.
             cursor.previous = cursor.info.generation;
-            Ok((cursor.info.clone(), changes(values, &cursor)))
+            Ok((cursor.info.clone(), changes_of_move(values, &cursor)))
         })
     }
 
@@ -320,6 +329,7 @@ impl Cursors {
             if let Some(cursor) = found {
                 self.deleted_up_to.fetch_max(cursor.info.generation, Ordering::Relaxed);
                 changes.push((key_of(key), None));
+                changes.extend(restored::unmark(values, key));
             }
             if changes.is_empty() {
                 return Err(CursorError::NoCursor(key.clone()));
@@ -423,4 +433,11 @@ fn changes(values: &Values<'_>, cursor: &StoredCursor) -> Vec<Change> {
         (LAST_GENERATION.to_vec(), Some(last.to_le_bytes().to_vec())),
         (key_of(&cursor.info.key), Some(encode(cursor))),
     ]
+}
+
+/// The same for a cursor that has got a new position.
+fn changes_of_move(values: &Values<'_>, cursor: &StoredCursor) -> Vec<Change> {
+    let mut changes = changes(values, cursor);
+    changes.extend(restored::unmark(values, &cursor.info.key));
+    changes
 }

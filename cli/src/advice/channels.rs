@@ -63,7 +63,7 @@ pub(crate) fn each_of_one(args: &args::Recv) -> Option<Notice> {
     args.each.then_some(Notice::Tell(text))
 }
 
-/// Names the channels whose records from `since` on may have been deleted. A gap cannot tell that: a deleted record has no time.
+/// Names the channels whose records from `since` on may have been deleted. It is for a search that begins at the oldest record, and so meets no gap.
 pub(crate) fn deleted_records(channels: &[LogInfo], since: Timestamp) -> Option<Notice> {
     let is_cut =
         |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);

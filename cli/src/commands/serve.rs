@@ -137,6 +137,13 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let waits = bucket.map(|_| "uploading the rest to the bucket");
     let stopped = mention_if_slow(open_nodes::shut_down(&node, SHUTDOWN), waits, status).await;
     served?;
+    if stopped.is_ok() && node.has_left_journal() {
+        bail!(
+            "the commit journal of {} could not be emptied. No record is lost, but earlier releases refuse the directory, and a copy \
+             needs the files journal.*. Make room on the volume or mend the disk, then start and stop the node again",
+            dir.display()
+        );
+    }
     match stopped {
         Err(error) if error.kind() == ErrorKind::Bucket => {
             bail!("the bucket may lack the newest records of {}: {error}", dir.display())

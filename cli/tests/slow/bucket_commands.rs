@@ -79,7 +79,8 @@ fn a_restore_brings_back_channels_cursors_groups_and_producers() {
     fs::write(dir.path("app.log"), "1\n2\n3\n").unwrap();
     dir.run("send app app.log --resume").success();
     assert_eq!(dir.run(ALL).success().lines(), ["1", "2", "3"]);
-    assert_eq!(dir.run(&format!("{ALL} --cursor c")).success().lines(), ["3"]);
+    assert_eq!(dir.run(&format!("{ALL} --cursor c")).code(4).lines(), ["3"]);
+    assert_eq!(dir.run(&format!("{ALL} --cursor c")).success().text(), "");
     dir.run("work jobs -- tee -a again").success();
     assert!(dir.path("done").exists() && !dir.path("again").exists());
     stop(node).success();

@@ -170,7 +170,7 @@ fn a_restored_machine_continues_the_backup() {
     second.dir.run_with_stdin("send app", b"more\n").success();
     stop(node);
     third.restore().wait().success();
-    assert_eq!(third.dir.run(&format!("{ALL} --cursor c")).success().lines(), ["more"]);
+    assert_eq!(third.dir.run(&format!("{ALL} --cursor c")).code(4).lines(), ["more"]);
 }
 
 #[test]

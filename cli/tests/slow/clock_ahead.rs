@@ -54,7 +54,12 @@ fn since_goes_by_the_clock_after_it_was_ahead_and_doctor_names_the_channel() {
     dir.run("truncate x --before 10m").code(1);
     assert_same(&since("3h"), b"before\nin 2099\nan hour ago\nnew\n", "nothing was deleted");
     dir.run("truncate x --before 10m --yes").success();
-    assert_same(&since("3h"), b"new\n", "the others were deleted");
+    assert_same(&since("10m"), b"new\n", "none of these was deleted");
+    assert_same(
+        &dir.run("recv x --no-follow --since 3h").code(3).stdout,
+        b"new\n",
+        "the others were deleted",
+    );
 }
 
 #[test]

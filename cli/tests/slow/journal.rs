@@ -191,6 +191,23 @@ fn a_pattern_ends_with_an_error_if_a_full_disk_keeps_channels_from_opening() {
     assert!(output.lines().contains(&"readable".to_owned()));
 }
 
+// NC-JRN-020
+#[test]
+fn serve_fails_if_a_full_disk_keeps_it_from_emptying_the_journal() {
+    let (dir, _) = killed_under_load();
+    let script = "mkdir small && mount -t tmpfs -o size=32m tmpfs small || exit 77
+        truncate -s 4096 data/channels/*/*.log; cp -a data small; cat /dev/zero >small/other
+        stop() {
+            rm -f log; mkfifo log; $NC serve --listen 127.0.0.1:0 --data-dir small/data 2>log &
+            { grep -qm1 serving; kill $!; cat >&2; } <log
+            wait $!; echo $? $(ls small/data | grep -c journal.0)
+        }
+        stop; rm small/other; stop";
+    let Some(output) = with_mounts(&dir, script) else { return };
+    assert_eq!(output.lines(), ["1 1", "0 0"], "{}", output.stderr);
+    assert!(has_line_with(&output.stderr, &["commit journal", "could not be emptied"]), "{}", output.stderr);
+}
+
 // NC-JRN-002, NC-JRN-020
 #[test]
 fn c293ab1_refuses_a_directory_with_a_journal_and_reads_it_after_a_clean_stop() {

@@ -88,6 +88,12 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.node().served_store().is_some()
     }
 
+    /// After a [shutdown](Self::shutdown), returns true if the commit journal could not be emptied.
+    #[doc(hidden)]
+    pub fn has_left_journal(&self) -> bool {
+        self.0.node().store().is_some_and(|store| store.has_journal())
+    }
+
     /// The [defaults](crate::NodeBuilder::defaults) that the data directory keeps, by their patterns. The general ones come first, as `**`.
     /// Empty unless this node [holds](Self::is_holder) the directory.
     #[must_use]

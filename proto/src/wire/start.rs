@@ -18,7 +18,7 @@ pub enum Start {
     Latest,
     /// The record with this offset.
     Offset(Offset),
-    /// The first record with this timestamp or a later one.
+    /// The first record with this timestamp or a later one. If such records were deleted, a gap comes first.
     Time(Timestamp),
     /// The first record that is at most this old. Limited to 584 years.
     Ago(Duration),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use netchan_node::driver::TaskHandle;
 use netchan_proto::Instant;
-use netchan_store::disk::SimDisk;
+use netchan_store::disk::{Disk, Open, SimDisk};
 
 use super::ledger::Cause;
 use super::plan::{APPS, DEVICE, Fault, HUB, Program};
@@ -94,6 +94,11 @@ impl Life {
                 let undone = self.ledger().begin_span(Cause::Undone(machine));
                 let (copy, copied) = (machine.disk().fork(random(|rng| rng.number())), now());
                 copy.set_capacity(u64::MAX);
+                // A restore from a bucket leaves this file, and a plain copy does not.
+                if random(|rng| rng.percent(50)) {
+                    drop(copy.open("restored", Open::CreateNew));
+                    copy.sync_dir("").expect("the copy has no faults");
+                }
                 sleep(time).await;
                 self.ledger().end_span(undone);
                 self.ledger().add_span(Cause::Restored(machine), SECOND);

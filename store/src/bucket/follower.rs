@@ -13,6 +13,7 @@ use super::files::{self, disk_error, failed};
 use super::options::BucketOptions;
 use super::salvage::{Restored, salvage};
 use super::selection::{Selection, lift_limits};
+use crate::cursors::restored::note_restore;
 use crate::disk::Disk;
 use crate::link::{Link, Standing, tombstones, trace};
 use crate::offline::close_notes::has_more_than_close_notes;
@@ -305,6 +306,12 @@ impl Follower {
             }
             (Round::Done, Goal::Restore) => {
                 download.sync(manifest)?;
+                // In safe mode the bucket has every commit. A backup may lack any, even after a clean stop: other programs open the directory too.
+                let is_from_backup =
+                    manifest.takeover.is_none() && (link.standing == Standing::Copy || link.is_copied());
+                if is_from_backup || self.selection.is_some() {
+                    note_restore(&*self.disk).map_err(disk_error)?;
+                }
                 if let Some(selection) = &self.selection {
                     let (files, damage) =
                         (selection.files_of(manifest)?, download.damage.take().unwrap_or_default());

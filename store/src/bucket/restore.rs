@@ -22,6 +22,8 @@ use crate::{Store, StoreError, StoreOptions};
 /// Without an option it is [`restore`](fn@super::restore). With [`at`](Self::at), [`channels`](Self::channels) or
 /// [`salvage`](Self::salvage) it needs a new directory, or that of an unfinished restore. The result then no longer belongs to the
 /// bucket: use it without one, or with a new prefix.
+///
+/// The next receiver of each cursor is told a roll-back to that cursor, unless the result is the newest state of a bucket in safe mode.
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens before into_dir()"]
 pub struct Restore {

@@ -43,14 +43,19 @@ impl Log {
             }
             Start::Offset(offset) => Ok(or_first(offset, None)),
             Start::Last(records) => Ok(at(Offset(visible.0.saturating_sub(records)).max(first))),
-            Start::Time(time) => Ok(at(self.0.first_noted(time)?)),
+            Start::Time(time) => Ok(or_first(self.0.first_noted(time)?, None)),
             Start::Ago(ago) => {
                 let ago = i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX);
                 let since = self.0.time_since(self.0.now().plus_nanos(ago.saturating_neg()));
-                Ok(at(self.0.first_at(since)?))
+                Ok(or_first(self.0.first_at(since)?, None))
             }
             Start::Resume(position) if position.log != self.id() => {
                 Err(LogError::OtherLog { theirs: position.log, ours: self.id() })
+            }
+            Start::Resume(position) if let Some(cursor) = position.before_restore() => {
+                let end = self.0.common_end(&cursor)?.min(cursor.offset);
+                // The receiver may have got records of epochs that this log has never had.
+                Ok(or_first(end, Some(RolledBack { epoch: Epoch(u32::MAX), end })))
             }
             Start::Resume(position) => {
                 let end = self.0.common_end(&position)?;
@@ -123,7 +128,7 @@ impl LogCore {
         state.queue.times.time_since(from, now)
     }
 
-    /// The offset of the first visible record that was sent at or after `noted` by the clock, or the visible end.
+    /// As [`first_at`](Self::first_at), for the records that were sent at or after `noted` by the clock.
     pub(super) fn first_noted(&self, noted: Timestamp) -> Result<Offset, LogError> {
         let time = {
             let mut state = locked(&self.state);
@@ -133,7 +138,8 @@ impl LogCore {
         self.first_at(time)
     }
 
-    /// The offset of the first visible record whose time is `time` or later, or the visible end.
+    /// The offset of the first visible record whose time is `time` or later, or the visible end. It is before the log's first record
+    /// if such records were removed, and 0 if their segment is gone, since nothing tells then how many they were.
     fn first_at(&self, time: Timestamp) -> Result<Offset, LogError> {
         loop {
             match self.try_first_at(time) {
@@ -161,13 +167,20 @@ impl LogCore {
             }
         }
         // If damage hides the end of a segment, the answer is the start of the next one.
+        let mut found = visible;
         for segment in &segments[low..] {
             // The first segment may begin with truncated records.
             if let Some(offset) = self.first_in(&self.extent(segment.base.max(first))?, time)? {
-                return Ok(offset.max(first));
+                found = offset;
+                break;
             }
         }
-        Ok(visible)
+        if found > first || first == Offset::ZERO {
+            return Ok(found);
+        }
+        let oldest = self.extent(first)?.segment;
+        let began_earlier = found <= oldest.base && self.previous_time(&oldest)? >= time;
+        Ok(if began_earlier { Offset::ZERO } else { found })
     }
 
     /// The time of the record before a segment's first. If the segment's head is damaged, one that makes the search go to older

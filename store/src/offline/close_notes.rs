@@ -8,6 +8,7 @@ use netchan_proto::batch::BatchHeader;
 use super::files::{read_decoded, segments};
 use super::verify_segment::{CHUNK, FoundBatch, batch_at};
 use crate::StateLog;
+use crate::cursors::restored;
 use crate::disk::read::read_exactly;
 use crate::disk::{Disk, Open};
 use crate::log::CloseNote;
@@ -33,13 +34,16 @@ pub(super) fn close_notes(disk: &dyn Disk) -> io::Result<BTreeMap<String, CloseN
     Ok(notes)
 }
 
-/// True if the state log has changes other than close notes beyond the `known_len` of each of its segments.
+/// True if the state log has changes other than close notes and the marks of restored cursors beyond the `known_len` of each of its segments.
 pub(crate) fn has_more_than_close_notes(
     disk: &dyn Disk,
     known_len: impl Fn(&str) -> u64,
 ) -> io::Result<bool> {
     let mut has_more = false;
-    changes_after(disk, known_len, |key, _| has_more |= !key.starts_with(DURABLE_KEY.as_bytes()))?;
+    changes_after(disk, known_len, |key, value| {
+        let is_mark = key.starts_with(restored::MARK) && value.is_some();
+        has_more |= !is_mark && !key.starts_with(DURABLE_KEY.as_bytes());
+    })?;
     Ok(has_more)
 }
 

@@ -6,6 +6,7 @@
 //! reserve                disk space that is given up when the volume is full
 //! catalogue              a cache of the names of many channels
 //! journal.0, journal.1   the commit journal, while many channels share their syncs
+//! restored               left by a restore, until the cursors know of it
 //! replica/               the link to a bucket, if there is one
 //! state/                 the state log: meta file and segments
 //! channels/<log id>/     a channel: meta file, which alone has the channel's name, segments, and changes of the clock
@@ -281,6 +282,10 @@ impl Store {
         if !is_read_only && !renews {
             store.add_to_catalogue(&uncatalogued);
             store.undo_deletions();
+            // A full disk must not keep the store from opening, since that is the way to delete channels.
+            if let Err(error) = store.0.cursors.mark_restored(&*store.0.env.disk) {
+                tracing::error!(%error, "cannot note the restore in the cursors: their receivers are told after the next start");
+            }
             store.start_upkeep();
         }
         Ok(store)
@@ -290,6 +295,12 @@ impl Store {
     /// is several times as fast, and which makes [`close`](Self::close) take longer.
     pub fn disable_journal(&self) {
         self.0.env.journal.disable();
+    }
+
+    /// Returns true if the commit journal may be on the disk. After [`close`](Self::close), it could not be emptied.
+    #[doc(hidden)]
+    pub fn has_journal(&self) -> bool {
+        self.0.env.journal.may_exist()
     }
 
     /// Returns true if its disk can only be read.

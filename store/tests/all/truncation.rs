@@ -38,6 +38,7 @@ fn every_record_before_the_offset_goes_and_no_other_and_it_stays_so() {
     for before in 0..=30 {
         let disk = sim_disk(1);
         let (store, log) = some(&disk, Durability::Sync);
+        let times: Vec<_> = read_from(&log, Offset(0), 1 << 20).0.iter().map(|it| it.timestamp).collect();
         let had = segments(&disk, &log);
         let seen = log.change_count();
         assert_eq!(log.truncate_before(Offset(before)).unwrap(), Offset(before));
@@ -59,6 +60,14 @@ fn every_record_before_the_offset_goes_and_no_other_and_it_stays_so() {
             disk.contents(&segment(&log, 30)).is_some(),
             "another one begins behind all"
         );
+        // NC-POS-037
+        for (offset, time) in times.iter().enumerate() {
+            let found = log.resolve(&Start::Time(*time)).unwrap();
+            let offset = offset as u64;
+            assert_eq!(found.start, Offset(offset.max(before)));
+            assert_eq!(found.gap_from.is_some(), offset < before, "{offset} before {before}");
+            assert!(found.gap_from.is_none_or(|from| from.0 <= offset));
+        }
         assert_eq!(log.resolve(&Start::Time(Timestamp(0))).unwrap().start, Offset(before));
         let info = log.info();
         assert_eq!(info.first, Offset(before));

@@ -115,6 +115,8 @@ fn channels_cursors_groups_and_producers_come_back<Rt: TestRuntime>() {
     assert_eq!(records(&node), ["1", "2"]);
     let (sender, mut receiver, worker) = open(&node);
     assert_eq!(Rt::producer(&sender).unwrap().next_sequence, 2);
+    let told = Rt::recv(&mut receiver).unwrap_err();
+    assert!(matches!(told.kind(), ErrorKind::Truncated { end, .. } if end.0 == 1), "{told}");
     assert_eq!(next::<Rt>(&mut receiver).unwrap(), "2");
     assert_eq!(Rt::wait(|| worker.next()).unwrap().unwrap().payload, "2");
     assert_eq!(Rt::wait(|| node.bucket_status("")).unwrap(), None);

@@ -48,6 +48,8 @@ pub(super) struct Adviser<'a> {
     start: RunStart<'a>,
     /// A channel has no current value, and it is the only one, or a filter is to check the values.
     lacks_value: bool,
+    /// A search by event time lacks records that were sent since its start. It reads from the oldest record, and so meets no gap.
+    lacks_events: bool,
     has_pointed_to_event_times: bool,
     /// The looks at the latest records, and at the other nodes of the cluster.
     records: Option<Beside<Fields>>,
@@ -77,6 +79,7 @@ impl<'a> Adviser<'a> {
             status,
             start,
             lacks_value: false,
+            lacks_events: false,
             has_pointed_to_event_times: false,
             records: None,
             cluster: None,
@@ -95,12 +98,28 @@ impl<'a> Adviser<'a> {
             self.lacks_value =
                 !warnings.is_empty() && (args.filter.is_some() || !Pattern::is_meant(&args.target));
             status.show(warnings);
-        } else if let Some(since) = args.wanted_from.filter(|_| !status.is_quiet()) {
+        } else if let Some(since) = args.wanted_from {
+            let is_by_event_time = args.without_event_time.is_some();
+            if status.is_quiet() && !is_by_event_time {
+                return;
+            }
             let found = looks::channels(node, args).await;
             let deleted = channels::deleted_records(&found, since);
             let later = event_times::stored_later(&found, args, time::now()).filter(|_| deleted.is_none());
             self.has_pointed_to_event_times = later.is_some();
-            status.show(deleted.or(later));
+            let has_time = since > Timestamp::MIN && args.start.from == Some(args::From::Earliest);
+            if deleted.is_some() && is_by_event_time && has_time {
+                let asked = timeout(ANSWER_TIME, event_time::has_gap_since(node, args, since)).await;
+                self.lacks_events = !matches!(asked, Ok(Ok(false)));
+            }
+            if self.lacks_events {
+                status.warn(format_args!("{}: records that were sent after --since are gone", args.target));
+            }
+            // A receiver that begins at a time is told its gap.
+            if args.start.since.is_none() || args.start.last.is_some() {
+                status.show(deleted);
+            }
+            status.show(later);
         }
     }
 
@@ -136,7 +155,7 @@ impl<'a> Adviser<'a> {
         }
         // A check is not to pass over a sensor that has never sent, nor over all for a typo.
         let lacks_value = self.lacks_value || args.current && outcome.is_empty && fields == Fields::Unfit;
-        if lacks_value && args.no_follow { Exit::Gap } else { Exit::Done }
+        if (lacks_value && args.no_follow) || self.lacks_events { Exit::Gap } else { Exit::Done }
     }
 
     /// Says so if event times are missing, or may have been meant and would select other records.

@@ -3,7 +3,7 @@
 //! A channel is ordered by the time at which records were added, so that event times can only be compared record by record: by a
 //! filter, at the channel's node.
 
-use netchan::{Error, Filter, Node, Received, Start, Timestamp};
+use netchan::{Error, ErrorKind, Filter, Node, Received, Start, Timestamp};
 use netchan_formats::headers::TIME_INHERITED;
 use netchan_formats::time::{self, When};
 
@@ -88,6 +88,15 @@ pub(super) async fn first_inherited(node: &Node, args: &args::Recv) -> Option<Re
     let until = args.events_until.map(|until| format!(" and time < {until}")).unwrap_or_default();
     let filter = format!("header.{TIME_INHERITED} exists and header.event-time < {since}{until}");
     first(node, args, Start::Time(since), &filter).await.ok()?
+}
+
+/// Returns true if records were deleted that were sent at `since` or later.
+pub(super) async fn has_gap_since(node: &Node, args: &args::Recv, since: Timestamp) -> Result<bool, Error> {
+    let receiver = node.receiver_of(&args.target).from(Start::Time(since)).until(since).follow(false);
+    match receiver.open().await?.recv().await {
+        Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => Ok(true),
+        received => received.map(|_| false),
+    }
 }
 
 /// The first stored record of the command's channels that matches `filter`.

@@ -11,6 +11,7 @@ pub(super) const USES: &[Use] = &[
     of(&["recv"], "recv --all across a roll-back", collect),
     of(&["copy"], "copy across a roll-back", copy),
     of(&["copy"], "copy a pattern across a roll-back", push),
+    of(&["recv", "restore"], "recv --cursor across a restore", with_cursor),
 ];
 
 fn into_file(world: &mut World) -> Outcome {
@@ -42,6 +43,40 @@ fn push(world: &mut World) -> Outcome {
     let dir = world.fresh("hub");
     let line = format!("up; netchan copy $AT/{} hub/ --append --data-dir {dir}", pattern_of(world));
     across_roll_back(world, &line, &format!("all 'hub/**' --data-dir {dir}"))
+}
+
+/// The cursor goes back with the channel, so only the restore can tell its reader.
+fn with_cursor(world: &mut World) -> Outcome {
+    if world.model.is_sealed {
+        return Err(End::Senseless("a sealed channel is the same as its backup"));
+    }
+    let (cursor, backup) = (world.fresh("reader"), world.fresh("backup"));
+    let reader = format!("all x --cursor {cursor}");
+    world.must(r#"down && OPTIONS=${OPTIONS:---bucket file://$PWD/bucket} && up"#)?;
+    world.run_after_truncation(&reader)?;
+    let is_safe = world.shell.run("[[ $OPTIONS = *safe* ]]").code == 0;
+    let model = world.model.clone();
+    world.must(&format!("down && cp -a bucket {backup} && up"))?;
+    send_to_each_partition(world)?;
+    world.must(&reader)?;
+    world.must(&format!("down && rm -r data bucket && mv {backup} bucket"))?;
+    world.model = model;
+    world.must("netchan restore file://$PWD/bucket --take-over && up")?;
+
+    let replacements = send_to_each_partition(world)?;
+    world.operate()?;
+    let said = world.shell.run(&reader);
+    // A bucket in safe mode counts as complete. Only this test has put an older one in its place.
+    world.expect(
+        &format!("the exit code after {:?}", said.stderr),
+        said.code,
+        if is_safe { 0 } else { 4 },
+    )?;
+    let mut seen = records_in(&said.stdout);
+    seen.extend(records_in(&world.must(&reader)?));
+    // The cleaning of a map may have moved others.
+    seen.retain(|record| !world.model.is_map || replacements.contains(record));
+    world.expect("the records after the roll-back", sorted(seen), replacements)
 }
 
 /// Runs a reader before and after the node loses records that it has read. `print` prints the records that the reader has.

@@ -9,6 +9,7 @@ pub(super) const USES: &[Use] = &[
     of(&["recv"], "recv --all", all_nodes),
     of(&["recv"], "recv, live", live),
     of(&["recv"], "recv --since", since),
+    of(&["recv", "truncate"], "recv --since, after a truncation", since_truncated),
     of(&["recv"], "recv --last", last),
     of(&["recv"], "recv --filter", filtered),
     of(&["recv"], "recv --cursor", with_cursor),
@@ -85,6 +86,20 @@ fn since(world: &mut World) -> Outcome {
         );
     }
     world.expect("the later records", sorted(seen), sorted(world.model.records[count..].to_vec()))
+}
+
+/// A time is a gap exactly if records after it were deleted.
+fn since_truncated(world: &mut World) -> Outcome {
+    mark_time(world)?;
+    let later = [world.draft("ann")];
+    world.send(&later)?;
+    world.run("netchan truncate x --before now --yes")?;
+    world.model.truncate();
+    world.operate()?;
+    let said = world.shell.run("netchan recv x --since $time --no-follow");
+    world.expect(&format!("the exit code after {:?}", said.stderr), said.code, 3)?;
+    mark_time(world)?;
+    world.must("netchan recv x --since $time --no-follow").map(drop)
 }
 
 fn last(world: &mut World) -> Outcome {

@@ -37,17 +37,19 @@ fn since_says_that_earlier_records_were_deleted() {
     assert_eq!(dir.run("recv logs/x --since 10m --no-follow").success().stderr, "");
     dir.run("truncate logs/x --before 2 --yes").success();
     for target in ["logs/x", "logs/*"] {
-        let done = dir.run(&format!("recv {target} --since 10m --no-follow")).success();
+        let done = dir.run(&format!("recv {target} --since 10m --no-follow")).code(3);
+        assert_says(&done.stderr, &["logs/x", "from offset 0 to 1 are gone"]);
+        assert_eq!(done.lines(), ["3"]);
+        dir.run(&format!("recv {target} --since 10m --by event-time --no-follow --quiet")).code(3);
+    }
+    for (range, code) in [("--since 10m --by event-time", 3), ("--until now", 0)] {
+        let done = dir.run(&format!("recv logs/x {range} --no-follow")).code(code);
         assert_says(&done.stderr, &["logs/x begins at", "earlier records were deleted"]);
     }
-    for range in ["--since 10m --by event-time", "--until now"] {
-        assert_says(
-            &dir.run(&format!("recv logs/x {range} --no-follow")).success().stderr,
-            &["logs/x begins at"],
-        );
-    }
     dir.run("truncate logs/x --before now --yes").success();
-    assert_says(&dir.run("recv logs/x --since 10m --no-follow").success().stderr, &["logs/x is empty"]);
+    assert_says(&dir.run("recv logs/x --since 10m --no-follow").code(3).stderr, &["0 to 2 are gone"]);
+    assert_eq!(dir.run("recv logs/x --since 0s --no-follow").success().stderr, "");
+    dir.run("recv logs/x --since 0s --by event-time --no-follow").success();
 }
 
 #[test]

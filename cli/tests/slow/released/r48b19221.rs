@@ -2,8 +2,9 @@
 
 use super::{assert_prints_in_place, run, unpack};
 
-/// Prints a part of each channel that `in_bucket` has made, and runs the job that is open.
-const CONTENTS: &str = "records plain --cursor reader; records sealed; netchan get accounts ann --history
+/// Prints a part of each channel that `in_bucket` has made, and runs the job that is open. A restored cursor is rolled back.
+const CONTENTS: &str =
+    "records plain --cursor reader || [ $? = 4 ]; records sealed; netchan get accounts ann --history
     records jobs.dead; netchan work jobs --no-follow -- sh -c 'cat >>done'; cat done; echo";
 
 #[test]
@@ -51,7 +52,7 @@ fn a_directory_goes_on_with_its_bucket_and_the_options_that_it_had() {
             until grep -qs serving log; do kill -0 $!; sleep 0.02; done
             {CONTENTS}
             echo 4 | netchan send plain; kill $!; wait $!
-            rm -r data; netchan restore file:///mnt/bucket >/dev/null; records plain --cursor reader"
+            rm -r data; netchan restore file:///mnt/bucket >/dev/null; records plain --cursor reader || [ $? = 4 ]"
         );
         assert_prints_in_place(&unpack(&format!("48b19221/{mode}")), &script, "3 1 2 3 1 3 2 3 4");
     }

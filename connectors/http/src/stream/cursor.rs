@@ -57,7 +57,12 @@ async fn commit(channel: &Channel, name: &CursorName, offset: &str) -> Result<()
 
 /// The position of a cursor. It is in another log than `log` if the channel was created again since its last commit.
 async fn position(channel: &Channel, name: &CursorName, log: LogId) -> Result<Option<Position>, Error> {
-    let cursor = channel.node.cursors(&channel.target).await?.into_iter().find(|it| it.key.cursor == *name);
+    let mut cursor =
+        channel.node.cursors(&channel.target).await?.into_iter().find(|it| it.key.cursor == *name);
+    if let (Some(listed), Some(gateway)) = (&cursor, channel.node.gateway()) {
+        let key = listed.key.clone();
+        cursor = channel.disk.openings.run(move || gateway.cursor(&key)).await?.or(cursor);
+    }
     // A receiver that has waited for its channel leaves a cursor without a position.
     Ok(cursor.map(|it| it.position.of(log).or(it.position.iter().next()).unwrap_or(beginning(log))))
 }

@@ -33,7 +33,30 @@ async fn truncated_records_are_a_gap() {
         let gap = json!({"error": "gap", "from": 1, "to": to, "reason": "retention"});
         assert_eq!(gone(&site, &offset, gap).await, rest);
         assert_eq!(site.read("a").await, rest);
+        let next = site.get("a?since=1h").await.is(410).offset();
+        assert_eq!(site.read(&format!("a?offset={next}")).await, rest);
     }
+}
+
+/// NC-CUR-045
+#[tokio::test]
+async fn a_read_from_a_restored_cursor_is_a_rollback_until_the_next_commit() {
+    const CURSOR: &str = "PUT /v1/cursor/a?name=c";
+    let site = Site::new().await;
+    let offset = site.call("PUT a", &[], "0").await.offset();
+    site.call(CURSOR, &[], &json!({"offset": offset}).to_string()).await.is(204);
+    site.send("a", &["1"]).await;
+    let dir = site.stop().await;
+    fs::write(dir.path().join("restored"), "").unwrap();
+
+    let site = Site::start(Node::builder(), dir).await;
+    let error = site.get("a?from_cursor=c").await.is(410).error("rollback").await;
+    assert_eq!((&error["from"], &error["next"]), (&json!(1), &json!(offset)));
+    let stored = site.get("/v1/cursor/a?name=c").await.json().await;
+    let rollback = json!({"error": "rollback", "from": 1});
+    assert_eq!(gone(&site, stored["offset"].as_str().unwrap(), rollback).await, "[1]");
+    site.call(CURSOR, &[], &json!({"offset": offset}).to_string()).await.is(204);
+    assert_eq!(site.read("a?from_cursor=c").await, "[1]");
 }
 
 /// NC-HTP-004

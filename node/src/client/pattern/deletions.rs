@@ -424,7 +424,10 @@ impl MatchingChannel {
 /// The first offset of a deleted log that a reader from `start` has not got. Its cursor knows that unless reading had begun.
 fn first_unread(start: Start, deletion: &Deletion, end: Offset, uses_cursor: bool) -> Offset {
     match (start, deletion.cursor.filter(|_| uses_cursor)) {
-        (Start::Resume(position), _) if position.log == deletion.log => position.offset,
+        // The log may have gone before the receiver of a restored cursor was told its roll-back.
+        (Start::Resume(position), _) if position.log == deletion.log => {
+            position.before_restore().unwrap_or(position).offset
+        }
         (_, Some(offset)) | (Start::Offset(offset), _) => offset,
         (Start::Latest, _) => end,
         (Start::Last(count), _) => Offset(end.0.saturating_sub(count)).max(deletion.first),

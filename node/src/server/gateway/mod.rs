@@ -6,7 +6,7 @@
 mod producer;
 mod reader;
 
-use netchan_proto::wire::Description;
+use netchan_proto::wire::{CursorInfo, CursorKey, Description};
 use netchan_proto::{ChannelName, LogId, LogInfo, Offset, Position};
 use netchan_store::{Log, Store};
 
@@ -50,6 +50,11 @@ impl Gateway {
     pub fn position(&self, name: &ChannelName, log: LogId, offset: Offset) -> Option<Position> {
         let open = self.open_log(name, log)?;
         Some(Position { log, epoch: open.epoch_before(offset), offset })
+    }
+
+    /// A cursor with the position at which its receiver resumes. Unlike a listed one, that leads to a roll-back after a restore. Blocks.
+    pub fn cursor(&self, key: &CursorKey) -> Option<CursorInfo> {
+        self.store()?.cursors().get_for_receiver(key)
     }
 
     /// The ids of the readers that are workers, in order.

@@ -18,8 +18,8 @@ pub enum Step {
     Idle,
     /// Records are gone.
     Gap { from: Offset, to: Offset, why: GapReason },
-    /// The log was rolled back by `lost` records that the receiver had passed.
-    Truncated { epoch: Epoch, end: Offset, lost: u64 },
+    /// The log was rolled back by `lost` records that the receiver had passed. Their number is unknown for a restored cursor.
+    Truncated { epoch: Epoch, end: Offset, lost: Option<u64> },
     /// The receiver has just reached the seal.
     Sealed { end: Offset },
     /// Nothing will follow.
@@ -178,7 +178,8 @@ impl Receiver {
                 Step::Gap { from, to, why }
             }
             Delivery::Truncated { epoch, end } => {
-                let lost = self.position.offset.0.saturating_sub(end.0);
+                let is_known = self.position.before_restore().is_none();
+                let lost = is_known.then(|| self.position.offset.0.saturating_sub(end.0));
                 self.update_position(reconnect);
                 self.rollback = Rollback::No;
                 if !self.follow {

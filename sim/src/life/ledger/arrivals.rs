@@ -133,9 +133,9 @@ impl Ledger {
         if let Some(earlier) =
             self.reader(flow).arrivals.insert(place, Arrival::now()).filter(Arrival::is_committed)
         {
-            self.judge(self.excuse_lost_commit(flow, &earlier), || {
-                format!("{flow:?}: #{id} arrives again after its commit")
-            });
+            let is_silent = self.has_silent_restore(flow, self.places[place].log, earlier.at);
+            let excuse = if is_silent { self.excuse_lost_commit(flow, &earlier) } else { None };
+            self.judge(excuse, || format!("{flow:?}: #{id} arrives again after its commit"));
         }
         Some(place)
     }

@@ -176,6 +176,7 @@ impl Ledger {
         let listed = self.list(&store);
         if let Some(copied) = copied {
             self.go_back(machine, copied);
+            self.note_restore(machine, &store);
         }
         self.find_roll_backs(machine, &store, cause);
         self.look(machine, &store, &listed, &[], Some(cause));

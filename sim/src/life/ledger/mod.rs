@@ -10,6 +10,7 @@
 //! | `removals` | permits each removal, and expects abandoned channels to go |
 //! | `acks` | checks that acknowledged records are stored once and in order, and that a sender admits a loss |
 //! | `arrivals` | checks that each record arrives once or is reported, and that views are right |
+//! | `restores` | knows the cursors whose readers a restore must tell of a roll-back |
 //! | `jobs` | checks the repeats, attempts and order of jobs |
 //! | `seals` | checks that a seal ends a log, and that nothing else does |
 //! | `partitions` | checks the partition of each key, and that none is missing |
@@ -31,6 +32,7 @@ mod jobs;
 mod logs;
 mod partitions;
 mod removals;
+mod restores;
 mod seals;
 mod shutdowns;
 mod transfers;
@@ -52,6 +54,7 @@ use self::excuses::Span;
 pub use self::excuses::excused_shares;
 use self::jobs::JobRun;
 use self::logs::{History, Place};
+use self::restores::Restore;
 pub(super) use self::shutdowns::Shutdown;
 use self::transfers::Transfer;
 pub(super) use self::transfers::{BALANCE, balance_of};
@@ -74,6 +77,7 @@ pub(super) struct Ledger {
     logs: Vec<History>,
     places: Vec<Place>,
     readers: BTreeMap<Flow, Reader>,
+    restores: Vec<Restore>,
     /// The last run of the job at each place.
     jobs: BTreeMap<usize, JobRun>,
     progress: BTreeMap<Role, Instant>,
@@ -94,6 +98,7 @@ impl Ledger {
             runs: 0,
             logs: Vec::new(),
             places: Vec::new(),
+            restores: Vec::new(),
             jobs: BTreeMap::new(),
             progress: BTreeMap::new(),
             transfers: BTreeMap::new(),

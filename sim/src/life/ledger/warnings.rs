@@ -32,7 +32,8 @@ impl Ledger {
                 (what, self.note_gap(flow, &logs, from.0..to.0, why))
             }
             ErrorKind::Truncated { end, .. } => {
-                let is_true = self.note_roll_back(flow, &logs, end.0);
+                let is_true =
+                    self.note_roll_back(flow, &logs, end.0) || self.is_restored_at(flow, &logs, end.0);
                 self.discard(flow, &logs, end.0);
                 ("rollbacks", is_true)
             }

@@ -1,6 +1,7 @@
 //! Stores with a bucket in memory, on real threads. Faults at random moments are in `sim/`.
 
 mod backup;
+mod cursors;
 mod distance;
 mod format;
 mod history;

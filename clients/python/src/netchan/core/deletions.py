@@ -14,6 +14,7 @@ from .frames import Deletion, Deletions
 from .receiver import ReceiverSession
 
 BEGINNING = 1  # the place before all deletions
+RESTORED = 2**62  # added to the offset of a restored cursor until its rollback is told (NC-POS-036)
 
 
 class _Gone(NamedTuple):
@@ -159,7 +160,7 @@ def _first_unread(start: Start, deletion: Deletion) -> int:
     end = deletion.end or 0
     match start:
         case Position(deletion.log, _, offset):
-            return offset
+            return offset % RESTORED
         case _ if deletion.cursor is not None:
             return deletion.cursor
         case "latest":

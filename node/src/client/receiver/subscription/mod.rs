@@ -183,10 +183,16 @@ impl ChannelSubscription {
             }
             Step::Truncated { epoch, end, lost } => {
                 self.events.push(Event::Truncated { epoch, end });
-                let text = format!(
-                    "the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
-                     {lost} of the records that this receiver has passed. Their sender may send them again; receiving continues at {end}"
-                );
+                let text = match lost {
+                    Some(lost) => format!(
+                        "the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
+                         {lost} of the records that this receiver has passed. Their sender may send them again; receiving continues at {end}"
+                    ),
+                    None => format!(
+                        "the cursor was rolled back to offset {end} by a restored backup. Any records that it had passed from there on \
+                         are lost or come again; receiving continues at {end}"
+                    ),
+                };
                 Some(
                     self.report(
                         Error::new(ErrorKind::Truncated { epoch, end }, text).of(self.name()),
