@@ -118,6 +118,10 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
                 "{text}; only the node's bucket has these records: put an intact copy of that object there"
             )
         }
+        // A repair has been made, and the channel's node has named what helps now.
+        (ErrorKind::Damaged, _) if text.contains("truncate the channel") => {
+            format!("{text}; netchan recv --from earliest shows the records that are left")
+        }
         (ErrorKind::Damaged, _) => format!(
             "{text}; netchan verify lists all damage, and netchan repair sets damaged files aside (see --dry-run)"
         ),

@@ -5,7 +5,7 @@ use netchan_proto::wire::{Lookup, LookupReply};
 use netchan_store::{LogError, Store};
 
 use crate::core::node::NodeCore;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
 impl NodeCore {
     /// The answer, if it takes only microseconds. Handing a lookup to another thread would take longer than that.
@@ -26,6 +26,14 @@ impl NodeCore {
         match log.lookup(asked) {
             // The node is out of service now, and the next attempt goes to wherever the channel is.
             Err(LogError::NotOwner) => Ok(None),
+            Err(LogError::Damaged { from, to, .. }) if matches!(log.declared_loss(from), Ok(Some(_))) => {
+                let what = format!(
+                    "the answer is unknown, since the records from offset {from} to {} are lost. Write or delete the key again. To \
+                     give up all values that are older than the loss, truncate the channel before offset {to}",
+                    to.0.saturating_sub(1)
+                );
+                Err(Error::new(ErrorKind::Damaged, what).of(&name))
+            }
             found => found.map_err(|error| Error::from(error).of(&name)),
         }
     }

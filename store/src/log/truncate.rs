@@ -14,7 +14,7 @@ use super::size_limits::ONLY_CLEANING;
 use super::waiters::wake_all;
 use crate::error::store_error;
 use crate::sync::locked;
-use crate::{LogOptions, StoreError};
+use crate::{LogError, LogOptions, StoreError};
 
 impl Log {
     /// Removes all records before `before`, whatever the retention settings say, but only durable ones. Returns the new first
@@ -23,10 +23,12 @@ impl Log {
     ///
     /// # Errors
     /// [`StoreError::Io`]: the log begins where it did, or at `before`. [`StoreError::Closed`] for a log that was closed or deleted,
-    /// or has failed. [`StoreError::Keys`] for a log that keeps the latest record of each key.
+    /// or has failed. [`StoreError::Keys`] for a log that keeps the latest record of each key, unless a repair has declared the
+    /// record before `before` lost. No lookup returns the values before that.
     pub fn truncate_before(&self, before: Offset) -> Result<Offset, StoreError> {
         let log = &*self.0;
-        if locked(&log.state).retention.is_latest() {
+        let is_map = locked(&log.state).retention.is_latest();
+        if is_map && !self.ends_loss(before).map_err(store_error(&log.dir))? {
             return Err(StoreError::Keys { why: ONLY_CLEANING });
         }
         // Records that a power cut could still take cannot be the new start.
@@ -53,6 +55,12 @@ impl Log {
         log.trim_before(before);
         writer.trim_sealed(log, now);
         Ok(before)
+    }
+
+    /// Returns true if a repair has declared the record before `offset` lost.
+    fn ends_loss(&self, offset: Offset) -> Result<bool, LogError> {
+        let Some(last) = offset.0.checked_sub(1) else { return Ok(false) };
+        Ok(self.declared_loss(Offset(last))?.is_some())
     }
 
     /// As [`truncate_before`](Self::truncate_before), for all records older than `time`.

@@ -34,6 +34,7 @@ async fn search<T>(
     let (seen, mut events) = mpsc::unbounded_channel();
     let mut query =
         Query::new(node, &selection(args).from(args.start.lower_bound().unwrap_or(Start::Earliest)))
+            .past_damage()
             .answer_within(args.wait.filter(|wait| !wait.is_zero() && !args.all).unwrap_or(Duration::MAX))
             .on_event(move |event| drop(seen.send(Seen::Event(event))));
     match timeout.limit_waits_of(run(&mut query), &mut events, status).await? {
@@ -117,8 +118,16 @@ pub(super) async fn find_current(
     if args.each_key {
         mention_keyless(&found, &args.target, status);
     }
-    let Current { values: newest, ends, .. } = found;
+    let Current { values: newest, ends, damaged, .. } = found;
     let mut first = ends.clone();
+    // The receiver begins early enough to report the gap.
+    for (channel, position) in damaged.iter() {
+        status.warn_often("damaged", format_args!(
+            "{channel}: the record at offset {} is damaged or lost, and may have replaced any value before it; these values are left out",
+            position.offset
+        ));
+        first.set(channel.clone(), *position);
+    }
     let mut wanted = WantedKeys::new((!args.no_follow).then(|| ends.clone()), args.each_key);
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();

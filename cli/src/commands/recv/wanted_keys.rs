@@ -94,6 +94,28 @@ impl WantedKeys {
         bridges
     }
 
+    /// Notes that other records take the offsets of a log from `end` on. All of them are wanted.
+    pub(super) fn roll_back(&mut self, channel: &ChannelName, end: Position) {
+        if let Some(log) = self.logs.get_mut(&end.log) {
+            log.offsets.retain(|offset, _| *offset < end.offset);
+            log.written.clear();
+        }
+        if let Some(until) = &mut self.until
+            && until.get_in(channel, end.log).is_some_and(|until| until.offset > end.offset)
+        {
+            until.set(channel.clone(), end);
+        }
+    }
+
+    /// Wants the records of one log that a later search has `found`, in place of the earlier ones.
+    pub(super) fn replace(&mut self, channel: &ChannelName, log: LogId, mut found: WantedKeys) {
+        self.logs.insert(log, found.logs.remove(&log).unwrap_or_default());
+        let end = found.until.and_then(|until| until.get_in(channel, log));
+        if let (Some(until), Some(end)) = (&mut self.until, end) {
+            until.set(channel.clone(), end);
+        }
+    }
+
     /// Returns true once if the receiver has to be opened again at its end.
     pub(super) fn take_read_on(&mut self) -> bool {
         std::mem::take(&mut self.is_end_too_early) && self.logs.values().any(|log| !log.missing.is_empty())

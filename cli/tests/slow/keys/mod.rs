@@ -3,6 +3,7 @@
 mod each_key;
 mod kills;
 mod load;
+mod losses;
 mod release;
 mod rules;
 mod settings;

@@ -300,6 +300,17 @@ impl<'a> Export<'a> {
     /// As for [`Source::open`].
     pub async fn reopen_source(&mut self, node: &Node, selection: Selection) -> Result<(), netchan::Error> {
         let positions = selection.cursor.is_none().then(|| self.source.positions());
+        self.reopen_source_at(node, selection, positions).await
+    }
+
+    /// Continues at other positions.
+    #[doc(hidden)]
+    pub async fn reopen_source_at(
+        &mut self,
+        node: &Node,
+        selection: Selection,
+        positions: Option<ChannelPositions>,
+    ) -> Result<(), netchan::Error> {
         // A channel without a position is newer than this run, so all its records are wanted.
         *self.source = Source::open(node, &selection.from(Start::Earliest), positions).await?;
         Ok(())

@@ -32,17 +32,19 @@
 use netchan_proto::batch::known_headers::Effect;
 
 mod by_event;
+mod damage;
 mod newest;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Event, Filter, GapReason, LogId, Node, Offset, Position,
-    Record, Start, Timestamp,
+    ChannelName, ChannelPositions, ErrorKind, Event, Filter, LogId, Node, Offset, Position, Record, Start,
+    Timestamp,
 };
 
 use self::by_event::ByEvent;
+use self::damage::Damage;
 use self::newest::Newest;
 use crate::by::By;
 use crate::error::{Error, Result};
@@ -85,6 +87,8 @@ pub struct Current {
     pub values: BTreeMap<(ChannelName, LogId, Option<Vec<u8>>), Value>,
     /// Where the query has ended in each channel.
     pub ends: ChannelPositions,
+    /// The first damaged record in each channel whose values may be incomplete. Empty without [`Query::past_damage`].
+    pub damaged: ChannelPositions,
 }
 
 /// The current value of a channel or a key.
@@ -99,12 +103,13 @@ pub struct Value {
     pub passed: Option<Offset>,
 }
 
-/// Searches the records that a [`Selection`] has now. Gaps are passed over. All methods are cancel safe.
+/// Searches the records that a [`Selection`] has now. Gaps are passed over, unless they may hide a current value. All methods are cancel safe.
 #[derive(derive_more::Debug)]
 pub struct Query<'a> {
     node: &'a Node,
     selection: Selection,
     answer_time: Duration,
+    passes_damage: bool,
     #[debug(skip)]
     on_event: Box<dyn FnMut(Event) + Send + 'a>,
 }
@@ -116,7 +121,7 @@ impl<'a> Query<'a> {
         (selection.follows, selection.waits, selection.cursor) = (false, None, None);
         (selection.trailing_cursor, selection.reports_deletions) = (None, false);
         selection.merge = Some(Duration::ZERO);
-        Query { node, selection, answer_time: Duration::MAX, on_event: Box::new(drop) }
+        Query { node, selection, answer_time: Duration::MAX, passes_damage: false, on_event: Box::new(drop) }
     }
 
     /// Passes the events of its connections to `listener`.
@@ -129,6 +134,13 @@ impl<'a> Query<'a> {
     #[must_use]
     pub fn answer_within(self, answer_time: Duration) -> Query<'a> {
         Query { answer_time, ..self }
+    }
+
+    /// Has a search for current values go on where damaged records may hide some, instead of failing. It leaves out the values that
+    /// are older than those records, and names the damage in [`Current::damaged`].
+    #[must_use]
+    pub fn past_damage(self) -> Query<'a> {
+        Query { passes_damage: true, ..self }
     }
 
     /// Finds the last `count` records of all channels together.
@@ -150,7 +162,7 @@ impl<'a> Query<'a> {
     /// Finds the newest record of each channel. It reads them whole: a record that the filter or the times leave out still replaces the one before it.
     ///
     /// # Errors
-    /// A receiver fails.
+    /// A damaged record may be the current one, or a receiver fails.
     pub async fn current(&mut self, by: By) -> Result<Current> {
         self.find_current(by, false).await
     }
@@ -161,7 +173,8 @@ impl<'a> Query<'a> {
     /// out a record without a key that is older than all current values.
     ///
     /// # Errors
-    /// There are more than [`MAX_RECORDS`] keys, old records are removed faster than it can read, or a receiver fails.
+    /// There are more than [`MAX_RECORDS`] keys, old records are removed faster than it can read, records are damaged, or a
+    /// receiver fails.
     pub async fn current_of_keys(&mut self, by: By) -> Result<Current> {
         if by == By::Time
             && !self.selection.is_of_many()
@@ -263,9 +276,17 @@ impl<'a> Query<'a> {
         let mut by_event = BTreeMap::new();
         let mut overtaken_by: Option<netchan::Error> = None;
         let mut attempts = 1;
+        let mut damage: BTreeMap<LogId, Damage> = BTreeMap::new();
         loop {
             let record = match self.next_or_gap(&mut source).await? {
                 Some(Ok(record)) => record,
+                Some(Err(gap)) if let Some(found) = Damage::of(&gap, &source) => {
+                    // The index may have given values that are newer.
+                    values.retain(|_, value| !found.may_replace(value.position));
+                    by_event.retain(|(_, log, _), _| *log != found.first.log);
+                    damage.entry(found.first.log).or_insert(found);
+                    continue;
+                }
                 // The gap may hide deletions, and a channel that keeps the latest records has moved the current ones beyond this end.
                 Some(Err(gap)) if is_per_key => {
                     let is_of_gap = |(channel, log, _): &(ChannelName, LogId, _)| {
@@ -301,6 +322,10 @@ impl<'a> Query<'a> {
                     position.log,
                     record.key().filter(|_| is_per_key).map(|key| key.to_vec()),
                 );
+                if !is_per_key && by == By::Time {
+                    // This record replaces all before it.
+                    damage.remove(&position.log);
+                }
                 match record.effect() {
                     Effect::Deletion if is_per_key => {
                         values.remove(&key);
@@ -324,7 +349,15 @@ impl<'a> Query<'a> {
                 return Err(Error::TooMany(MAX_RECORDS));
             }
         }
-        Ok(Current { values, ends: source.positions() })
+        let mut damaged = source.positions();
+        damaged.retain(|_, _, end| damage.contains_key(&end.log));
+        for Damage { channel, first, error, .. } in damage.into_values() {
+            if !self.passes_damage {
+                return Err(error.about("damaged records may hide current values").into());
+            }
+            damaged.set(channel, first);
+        }
+        Ok(Current { values, ends: source.positions(), damaged })
     }
 
     /// The newest of the last `reach` records of each channel, from `first` on, and where these begin.
@@ -370,13 +403,13 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// The next record, or the gap where retention or cleaning has overtaken the receiver.
+    /// The next record, or a gap.
     async fn next_or_gap(&mut self, source: &mut Source) -> Result<Option<Result<Record, netchan::Error>>> {
         loop {
             match source.next_record().await? {
                 Next::Records(record) => return Ok(Some(Ok(record))),
                 Next::End => return Ok(None),
-                Next::Loss(gap) if matches!(gap.kind(), ErrorKind::Gap { why: GapReason::Retention, .. }) => {
+                Next::Loss(gap) if matches!(gap.kind(), ErrorKind::Gap { .. }) => {
                     return Ok(Some(Err(gap)));
                 }
                 Next::Failed(error) if error.kind() == ErrorKind::NoChannel => return Err(error.into()),

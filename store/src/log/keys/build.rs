@@ -107,7 +107,7 @@ impl Search<'_> {
             state.table = Some(Arc::new(Table::new(first)));
         }
         if is_lost {
-            state.hole = Some(Hole { from: first.offset, to: extent.end, is_declared: true });
+            state.hole = Some(Hole { from: first.offset, to: extent.end });
             state.span.end.offset = extent.end;
             state.is_closed = true;
         }
@@ -263,7 +263,7 @@ impl Search<'_> {
         };
         if !is_intact {
             let from = hole.map_or(at.offset, |hole| hole.from);
-            *hole = Some(Hole { from, to: next.offset, is_declared: false });
+            *hole = Some(Hole { from, to: next.offset });
         }
         Ok(next)
     }

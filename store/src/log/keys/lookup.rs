@@ -28,7 +28,8 @@ impl Log {
     /// or has changed meanwhile: call again. Blocks on the disk, and in safe mode until the bucket has confirmed the owner.
     ///
     /// # Errors
-    /// [`LogError::NoIndex`]; [`LogError::TooManyKeys`]; [`LogError::Damaged`] if damaged records may belong to the answer;
+    /// [`LogError::NoIndex`]; [`LogError::TooManyKeys`]; [`LogError::Damaged`] if damaged records may belong to the answer,
+    /// also after a repair;
     /// [`LogError::NotOwner`].
     pub fn lookup(&self, asked: &Lookup) -> Result<Option<LookupReply>, LogError> {
         if self.0.env.tracker.as_ref().is_some_and(|tracker| !tracker.wait_until_sole_owner()) {

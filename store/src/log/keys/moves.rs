@@ -103,15 +103,10 @@ impl Contents {
     }
 }
 
-/// Fails at damage, since that may hide a live record. Only records that a repair has declared lost are passed over.
+/// Fails at damage and at lost records. They may have been live, and without their place a lookup would take their keys for absent.
 fn read_piece(log: &Log, segment: &Segment, from: Offset) -> Result<Contents, LogError> {
-    let is_declared_lost =
-        || matches!(segment.head(&*log.0.env.disk), Ok(Some(head)) if head.lost_to.is_some());
     let most = table_sizes().cleaned_bytes;
-    let batches = match log.read(from, most) {
-        Err(LogError::Damaged { to, .. }) if is_declared_lost() => return Ok(Contents::ending_at(to)),
-        read => read?,
-    };
+    let batches = log.read(from, most)?;
     let mut contents = Contents::ending_at(from);
     let mut rest = batches.bytes;
     // Compressed records may take far more memory than their batches.

@@ -15,13 +15,11 @@ use crate::log::segment::Segment;
 use crate::sync::{Mutex, MutexGuard, locked};
 use crate::table_sizes::table_sizes;
 
-/// The range from the first to the last record of a run that cannot be read.
+/// The range from the first to the last record of a run that cannot be read. It stays a hole when a repair has declared it lost.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hole {
     pub(super) from: Offset,
     pub(super) to: Offset,
-    /// A repair has declared the records lost, so lookups answer without them.
-    pub(super) is_declared: bool,
 }
 
 pub(super) struct Run {

@@ -242,8 +242,8 @@ impl<'a> Search<'a> {
 
     /// Fails if damage may hide a record from `from` on.
     fn check_hole(&self, view: &View, run: &Run, hole: Option<Hole>, from: Offset) -> Result<(), Stop> {
-        match hole.filter(|hole| !hole.is_declared && hole.to > from && hole.from < view.end.offset) {
-            Some(Hole { from, to, .. }) => {
+        match hole.filter(|hole| hole.to > from && hole.from < view.end.offset) {
+            Some(Hole { from, to }) => {
                 Err(LogError::Damaged { log: self.log.id, path: run.segment.path.clone(), from, to }.into())
             }
             None => Ok(()),

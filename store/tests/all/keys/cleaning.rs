@@ -226,17 +226,29 @@ fn a_moved_record_keeps_its_contents_and_tells_its_first_time() {
     }
 }
 
-/// NC-KEY-042
+/// NC-KEY-042, NC-KEY-075
 #[test]
 fn damage_stops_the_cleaning_and_takes_no_value_with_it() {
     let scene = Scene::new(1, &latest());
     scene.write(&put("kept", "a value"));
     scene.write(&put("damaged", "another value"));
     scene.fill(25, 3);
-    let scene = scene.restarted(|disk| damage(disk, &segment(&scene.log, 0), "another value"));
+    let scene = scene.restarted(|disk| {
+        damage(disk, &segment(&scene.log, 0), "another value");
+        // They would tell that the damaged record has another key.
+        scene.files_on(disk, ".keys").iter().for_each(|path| disk.remove_file(path).unwrap());
+    });
     scene.fill(200, 3);
     assert_eq!(scene.log.first(), Offset(0));
     let scene = scene.restarted(|disk| netchan_store::repair(disk, &[], false, |_| (), |_| ()).unwrap());
+    scene.fill(50, 3);
+    assert_eq!(scene.log.first(), Offset(0), "a move would pass the value off as current");
+    assert!(matches!(scene.newest("kept"), Err(netchan_store::LogError::Damaged { .. })));
+
+    scene.write(&put("kept", "a value"));
+    assert!(matches!(scene.log.truncate_before(Offset(3)), Err(StoreError::Keys { .. })));
+    assert_eq!(scene.log.truncate_before(Offset(2)).unwrap(), Offset(2));
+    assert_eq!(scene.newest("damaged").unwrap(), None);
     scene.fill(50, 3);
     assert!(scene.log.first() > Offset(100), "{:?}", scene.log.info());
     assert_eq!(scene.newest("kept").unwrap().unwrap().payload, "a value");

@@ -77,7 +77,7 @@ fn index_files_go_with_their_segment_also_if_an_earlier_release_has_removed_that
 
 /// NC-KEY-042
 #[test]
-fn damage_that_may_hide_a_record_fails_a_lookup_until_it_is_repaired() {
+fn damage_that_may_hide_a_record_fails_a_lookup_also_after_a_repair() {
     let scene = Scene::indexed();
     scene.write(&put("old", "the first value"));
     let before = scene.end();
@@ -95,8 +95,13 @@ fn damage_that_may_hide_a_record_fails_a_lookup_until_it_is_repaired() {
         assert!(matches!(scene.append_if(&[put("old", 3)], &[before]), Err(AppendError::Conflict { .. })));
         assert_eq!(scene.newest("k0").unwrap().unwrap().offset, Offset(101));
         let scene = scene.restarted(|disk| repair(disk, &[], false, |_| (), |_| ()).unwrap());
-        assert_eq!(scene.newest("old").unwrap().unwrap().payload, "the first value");
+        for select in [Select::Newest("old".into()), Select::Newest("absent".into()), Select::EachKey] {
+            assert!(matches!(scene.lookup(select), Err(LogError::Damaged { .. })));
+        }
+        assert!(matches!(scene.append_if(&[put("old", 3)], &[before]), Err(AppendError::Conflict { .. })));
         assert_eq!(scene.newest("k0").unwrap().unwrap().offset, Offset(101));
+        scene.write(&put("old", "the third value"));
+        assert_eq!(scene.newest("old").unwrap().unwrap().payload, "the third value");
     }
 }
 

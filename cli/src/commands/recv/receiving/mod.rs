@@ -1,6 +1,7 @@
 //! Takes the steps of the library's [`Export`] until an end that the arguments name, and adds signals, messages and the exit code.
 
 mod committing;
+mod current;
 mod executing;
 mod records;
 
@@ -155,7 +156,8 @@ impl<'a> Receiving<'a> {
                 // It is reported also if the command has failed: the position of another channel has passed its gap.
                 Step::Loss(error) => {
                     if !self.bridges(node, args, &error).await {
-                        self.report_loss(error)?;
+                        self.report_loss(error.clone())?;
+                        self.renew_current(node, args, &error).await?;
                     }
                 }
                 Step::End(Ok(())) if goes_on && self.wanted_keys().is_some_and(WantedKeys::take_read_on) => {
