@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::damage::segment;
-use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
+use crate::program::{Output, Process, TestDir, has_line_with, is_missing, wait_until};
 
 #[track_caller]
 fn assert_fails(output: Output, words: &str) -> Output {
@@ -33,9 +33,8 @@ fn commands_name_a_channel_that_cannot_be_opened_and_fail() {
             "recv logs/* --from earliest --no-follow --cursor archive",
             "retire logs/* --cursor archive --wait 0s",
             "work logs/* --no-follow -- true",
-            "load logs/* db --key-field id",
+            "load logs/* db --table rows --key-field id",
             "set logs/* --keep-age 1d",
-            "top --once --interval 100ms",
         ] {
             let said = dir.run(command).code(1).stderr;
             assert!(said.contains("logs/a") || said.contains("logs/c"), "{command}: {said}");
@@ -45,8 +44,17 @@ fn commands_name_a_channel_that_cannot_be_opened_and_fail() {
         }
     };
     check("direct");
-    let _node = dir.serve("");
+    let mut node = dir.spawn("serve --listen 127.0.0.1:0 --http 127.0.0.1:0");
+    let url = node.wait_for_url();
     check("served");
+    assert_fails(dir.run("top --once --interval 100ms"), "logs/a cannot be opened");
+    if !is_missing("curl") {
+        let page =
+            dir.spawn_command(dir.shell(&format!("curl -qsf --noproxy '*' {url}/v1/node"))).wait().success();
+        let page: serde_json::Value = serde_json::from_slice(&page.stdout).unwrap();
+        assert_eq!(page["unreadable"][1]["name"], "logs/c");
+        assert_eq!(page["totals"]["channels"], 2);
+    }
 
     let mut push = dir.spawn(&format!("copy logs/* {hub}/following/ --follow"));
     push.wait_for_line("logs/c cannot be opened");

@@ -1,13 +1,15 @@
-//! Uses that meet a full disk, or a proxy that cuts their connections.
+//! Uses that meet a full disk, a channel that cannot be opened, or a proxy that cuts their connections.
 
 use super::jobs::{HANDLER, finish_jobs, left_by, new_jobs};
 use super::{Use, of};
+use crate::kinds::Kind;
 use crate::model::Record;
 use crate::world::{End, Outcome, World, print_lines, sorted};
 
 pub(super) const USES: &[Use] = &[
     of(&["send", "recv", "truncate"], "send, read and delete on a full disk", full_disk),
     of(&["send"], "send as the disk fills", sudden_shortage),
+    of(&["ls", "recv", "copy", "retire"], "beside an unreadable channel", unreadable),
     of(&["send", "recv"], "send and recv over a broken link", |world| behind_proxy(world, stream)),
     of(&["work", "http:take"], "work and take over a broken link", |world| behind_proxy(world, workers)),
 ];
@@ -66,6 +68,36 @@ fn sudden_shortage(world: &mut World) -> Outcome {
         (code, said) => return world.wrong(format_args!("exit code {code}: {said}")),
     }
     world.must("on_usual_disk").map(drop)
+}
+
+/// No command that covers a channel succeeds while that cannot be opened, and `x` stays readable.
+fn unreadable(world: &mut World) -> Outcome {
+    if world.kind == Kind::Offloaded {
+        return Err(End::Senseless("the bucket has another copy of each segment"));
+    }
+    world.must(
+        r#"segment() { echo data/channels/$(netchan ls $1 --json | jq -rs '.[0].log')/*.log; }
+           up && netchan create unreadable && netchan create unused && broken=$(segment unreadable) && other=$(segment unused) &&
+           down && cp $other $broken"#,
+    )?;
+    let commands = [
+        "netchan ls",
+        "all 'un*'",
+        "netchan copy 'un*' pushed/",
+        "netchan retire '**' --cursor archive --wait 0s",
+    ];
+    for node in ["down", "up"] {
+        world.must(node)?;
+        for command in commands {
+            let code = world.shell.run(&format!("{command} >/dev/null 2>said")).code;
+            let said = world.shell.read("said");
+            if code != 1 || !said.contains("unreadable") {
+                return world.wrong(format_args!("{command} ends with {code}: {said}"));
+            }
+        }
+        world.check_channel("x")?;
+    }
+    world.must("netchan rm unreadable --yes && netchan rm unused --yes").map(drop)
 }
 
 fn behind_proxy(world: &mut World, run: fn(&mut World) -> Outcome) -> Outcome {

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use netchan_node::Node;
 use netchan_node::api::prelude::{ErrorKind, NewRecord, Offset, ShutdownReport, Side, Start};
+use netchan_proto::wire::{MemberInfo, MemberState};
+use netchan_proto::{NodeId, Timestamp};
 use netchan_suite::payload;
 use tempfile::tempdir;
 
@@ -37,6 +39,20 @@ async fn push_and_retire<A: AsyncRuntime>(
     let retiring = A::future(node.retire("kept", ["missing"], Duration::ZERO));
     let retired = counts.cut("Node::retire", DropAfter::random(rng), retiring).await;
     assert!(retired.ready().is_none_or(|retired| retired.unwrap_err().kind() == ErrorKind::TimedOut));
+    let listing = A::future(node.channel_entries("kept"));
+    let entries = counts.cut("Node::channel_entries", DropAfter::random(rng), listing).await;
+    assert!(entries.ready().is_none_or(|entries| entries.unwrap().iter().all(Result::is_ok)));
+    let down = MemberInfo {
+        node: NodeId([7; 16]),
+        state: MemberState::Failed,
+        is_carried: false,
+        since: Timestamp(0),
+        name: String::new(),
+        addresses: Vec::new(),
+    };
+    let looking = A::future(node.still_missing(vec![down]));
+    let missing = counts.cut("Node::still_missing", DropAfter::random(rng), looking).await;
+    assert!(missing.ready().is_none_or(|missing| missing.unwrap().len() == 1));
     let asking =
         A::future(Node::<A>::builder().find_through([node.local_addr().unwrap().to_string()]).start())
             .await
