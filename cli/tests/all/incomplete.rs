@@ -39,9 +39,6 @@ fn commands_name_a_channel_that_cannot_be_opened_and_fail() {
             let said = dir.run(command).code(1).stderr;
             assert!(said.contains("logs/a") || said.contains("logs/c"), "{command}: {said}");
         }
-        for output in ["logs/b.results", "logs/d.results"] {
-            dir.run(&format!("rm {output} --yes"));
-        }
     };
     check("direct");
     let mut node = dir.spawn("serve --listen 127.0.0.1:0 --http 127.0.0.1:0");
