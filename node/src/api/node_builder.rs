@@ -106,7 +106,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// [`Node::dial`] and `serve_stream`, and while a sender lives that has asked about its [receivers](crate::Sender::receivers).
     ///
     /// A node that only reads deletes nothing, and so can look into a backup. A shared node that does not [listen](Self::listen) applies the
-    /// limits of a channel once that has a sender or a worker, or new settings. Any other node applies all limits once it sends, pushes or serves.
+    /// limits of a channel once that has a sender or a worker, or new settings. Any other node applies all limits once it sends, pushes or serves,
+    /// or has used no channel for its first ten seconds.
     ///
     /// On Windows, `start` refuses this setting, [`guest`](Self::guest) and [`standby`](Self::standby) with [`ErrorKind::Config`].
     pub fn shared(mut self, shared: bool) -> NodeBuilder<Rt> {
@@ -510,6 +511,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
                 settings.joining.advertised = Rt::resolve(address.clone()).await.map_err(unknown)?;
             }
             let runtime = NodeRuntime::start(settings).await?;
+            runtime.begin_upkeep_if_idle();
             if let Some(file) = token_file {
                 runtime.follow_token_file(file);
             }

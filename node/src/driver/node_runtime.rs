@@ -359,6 +359,19 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
+    /// A node that stays idle is no reader of a backup, and its limits are a promise to delete.
+    pub(crate) fn begin_upkeep_if_idle(self: &Arc<Self>) {
+        if self.settings.shared || self.settings.data_dir.is_none() {
+            return;
+        }
+        let delay = self.settings.store.idle_after;
+        let look = repeat(Arc::downgrade(self), delay, delay, |runtime| {
+            runtime.node().served_store().inspect(|store| store.apply_time_limits_if_unused());
+            Poll::Ready(())
+        });
+        self.spawn_until_shutdown(async move { drop(look.await) });
+    }
+
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
         store.iter().for_each(|store| self.settings.apply_to(store));
         let defaults = self.settings.all_defaults(store.as_ref())?;

@@ -335,6 +335,7 @@ impl Store {
 
     /// Opens the log from its files. `clock` is as in [`Past`].
     pub(super) fn load(&self, slot: &mut Slot, clock: Option<Reading>) -> Result<Log, StoreError> {
+        self.0.has_opened_log.store(true, Ordering::Relaxed);
         slot.read_meta(&*self.0.env.disk)?;
         let (env, meta) = (&self.0.env, &slot.meta);
         env.journal.restore(meta.id)?;

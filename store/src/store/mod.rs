@@ -121,6 +121,7 @@ struct Inner {
     /// When the pattern cursors were last looked at, and how long they have been overdue.
     silent_patterns: Mutex<(Reading, Graces)>,
     applies_time_limits: AtomicBool,
+    has_opened_log: AtomicBool,
     identities: Mutex<Identities>,
     is_closed: AtomicBool,
     /// Held while the store is being closed.
@@ -275,6 +276,7 @@ impl Store {
             deleting: RwLock::default(),
             silent_patterns: Mutex::new((opened, Graces::new())),
             applies_time_limits: AtomicBool::new(false),
+            has_opened_log: AtomicBool::new(false),
             identities: Mutex::new(identities),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),

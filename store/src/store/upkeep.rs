@@ -61,6 +61,17 @@ impl Store {
     /// From now on, lets channels expire, and applies the maximum age also to those that nobody has opened. A program that only looks into
     /// a directory, which may be a backup, should not call it. That work begins after [`idle_after`](crate::StoreOptions::idle_after).
     pub fn apply_time_limits(&self) {
+        self.apply_time_limits_after(self.0.env.options.idle_after);
+    }
+
+    /// Begins the work of [`apply_time_limits`](Self::apply_time_limits) at once, unless a log has been opened.
+    pub fn apply_time_limits_if_unused(&self) {
+        if !self.0.has_opened_log.load(Ordering::Relaxed) {
+            self.apply_time_limits_after(Duration::ZERO);
+        }
+    }
+
+    fn apply_time_limits_after(&self, delay: Duration) {
         if self.0.env.is_read_only || self.0.applies_time_limits.swap(true, Ordering::Relaxed) {
             return;
         }
@@ -70,7 +81,7 @@ impl Store {
         for channel in self.all_channels() {
             let slot = locked(&channel.slot);
             if let Some(left) = self.first_deadline(&channel, &slot, now) {
-                env.committer.set_deadline(&slot.meta.name, now, left.max(env.options.idle_after));
+                env.committer.set_deadline(&slot.meta.name, now, left.max(delay));
             }
         }
     }
