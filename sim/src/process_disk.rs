@@ -49,6 +49,8 @@ pub enum Operation {
     Write,
     /// It loses the pages that it should have written.
     Sync,
+    /// An existing segment cannot be opened, as if it belonged to another user.
+    Open,
 }
 
 /// Operations that are going to fail with an IO error.
@@ -157,6 +159,10 @@ impl Disk for ProcessDisk {
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         if how == Open::CreateNew { self.life.spend_on_entry(path) } else { self.life.check() }?;
+        if how != Open::CreateNew && path.ends_with(".log") && self.life.fails(Operation::Open, &path.into())
+        {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         let file = self.disk.open(path, how)?;
         Ok(Arc::new(MortalFile {
             file,

@@ -18,11 +18,11 @@ soon() {
   done
 }
 
-# up [OPTION...]: starts the node, unless it runs.
+# up [OPTION...]: starts the node, unless it runs. $UNDER is a program that runs it.
 up() {
   [ -z "$NODE" ] || return 0
   rm -f node.log
-  command netchan serve --listen $AT --http $WEB $OPTIONS "$@" >/dev/null 2>node.log &
+  command ${UNDER:-} netchan serve --listen $AT --http $WEB $OPTIONS "$@" >/dev/null 2>node.log &
   NODE=$!
   soon grep -q serving node.log || { cat node.log >&2; return 124; }
 }

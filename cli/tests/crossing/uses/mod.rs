@@ -4,6 +4,7 @@
 //! `world.run` runs a line that may be refused by name, and `world.must` one that may not. Where a use makes no sense, it returns
 //! `End::Senseless` with the reason. A command that has nothing to do with channels goes into [`WITHOUT_CHANNELS`] instead.
 
+mod absences;
 mod administration;
 mod backups;
 mod copies;
@@ -40,6 +41,7 @@ pub(crate) fn all() -> Vec<Use> {
         nodes::USES,
         strangers::USES,
         mishaps::USES,
+        absences::USES,
         http::USES,
     ]
     .concat()

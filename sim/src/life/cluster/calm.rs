@@ -25,6 +25,8 @@ pub(super) struct Calm {
     faults_under_way: usize,
     /// The time from which the cluster is calm, which may be in the near future.
     from: Option<Instant>,
+    /// The beginning of the first calm time that a fault has ended.
+    first: Option<Instant>,
 }
 
 impl View {
@@ -39,6 +41,7 @@ impl View {
 impl Calm {
     pub(super) fn begin_fault(&mut self) {
         self.faults_under_way += 1;
+        self.first = self.first.or(self.from.filter(|from| *from <= now()));
         self.from = None;
     }
 
@@ -68,6 +71,11 @@ impl Calm {
     /// Returns true if the cluster has been calm from `since` until now.
     pub(super) fn is_calm_since(&self, since: Instant) -> bool {
         self.from.is_some_and(|from| from <= since)
+    }
+
+    /// Returns true if all members have known each other at some time. Nobody can miss one that has never joined.
+    pub(super) fn has_formed(&self) -> bool {
+        self.first.is_some() || self.is_calm_since(now())
     }
 
     /// Says why the cluster is not calm now.

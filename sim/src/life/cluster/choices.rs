@@ -7,7 +7,7 @@ use netchan_proto::{Instant, LogId, NodeId};
 use netchan_store::Store;
 
 use super::State;
-use super::plan::{Memory, Plan, Program, Role, SPARES};
+use super::plan::{Fault, Memory, Plan, Program, Role, SPARES, TWINS};
 use crate::runtime::{Machine, note, now};
 
 #[derive(Default)]
@@ -129,7 +129,11 @@ impl State {
         let is_explained = match (role, error.kind()) {
             // A sender without a name is remembered only for a while once a fault has cut it off (docs/limits.md).
             (Role::Sender(_) | Role::FirstSearch, ErrorKind::Forgotten) => !is_calm,
-            // No handle here gives up, so it follows its log wherever that goes (NC-MEM-075).
+            (_, ErrorKind::NoAccess) => !is_calm && plan.faults.contains(&Fault::Unreadable),
+            (Role::Census, ErrorKind::NoChannel) => !self.choices.is_known(plan, TWINS, since),
+            // A node whose logs have moved to another one is down until an operator retires it.
+            (Role::Census, ErrorKind::Unreachable) => !is_calm || plan.faults.contains(&Fault::Takeover),
+            // No other handle here gives up, so it follows its log wherever that goes (NC-MEM-075).
             _ if has_log => false,
             (Role::Sender(name) | Role::Visitor(name) | Role::Locator(name), ErrorKind::NoChannel) => {
                 !is_calm || !self.choices.is_known(plan, name, since)

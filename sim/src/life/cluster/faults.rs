@@ -10,6 +10,7 @@ use super::plan::{Fault, MACHINES, Program};
 use crate::life::coverage::chance;
 use crate::life::program::SHUTDOWN_TIME;
 use crate::life::{SECOND, pause};
+use crate::process_disk::{Failure, Operation};
 use crate::runtime::{Machine, note, random, sleep, spawn, timeout};
 
 /// The longest fault. Members with the default timing notice a failure after a third of it.
@@ -65,6 +66,7 @@ impl Cluster {
                 self.interrupt(&self.programs_of(&[member, other]), stop, time, || self.swap(member, other))
                     .await
             }
+            Fault::Unreadable => self.lock_out(member, stop, time).await,
             Fault::Pause => self.pause(program, time).await,
             Fault::Outage | Fault::Cut | Fault::SlowLink | Fault::Loss => {
                 disturb(fault, machine, time).await;
@@ -157,6 +159,18 @@ impl Cluster {
     fn runs_anything(&self, machine: Machine) -> bool {
         let state = self.state();
         state.running.keys().any(|program| state.machine_of(*program) == machine)
+    }
+
+    async fn lock_out(self: &Arc<Self>, member: usize, stop: Stop, time: Duration) -> bool {
+        let machine = self.state().sites[member].0;
+        let failure = Failure { operation: Operation::Open, prefix: "channels/", spared: 0, count: u64::MAX };
+        let lock_out = || machine.set_disk_failure(Some(failure));
+        if !self.interrupt(&self.programs_of(&[member]), stop, SECOND, lock_out).await {
+            return false;
+        }
+        sleep(time).await;
+        machine.set_disk_failure(None);
+        true
     }
 
     async fn pause(&self, program: Program, time: Duration) -> bool {

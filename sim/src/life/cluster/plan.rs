@@ -78,6 +78,8 @@ pub(super) enum Role {
     Worker,
     /// Receives both twins.
     Collector,
+    /// Reads the records that both twins have, and ends.
+    Census,
     /// Works on the records of both twins.
     WorkerOfAll,
 }
@@ -110,10 +112,12 @@ pub(super) enum Fault {
     Swap,
     /// A member's logs return under another node id on another machine, which is how clients see a takeover from a bucket.
     Takeover,
+    /// A member returns, and cannot open its channels for a while.
+    Unreadable,
 }
 
 impl Fault {
-    const ALL: [(Fault, &'static str); 12] = [
+    const ALL: [(Fault, &'static str); 13] = [
         (Fault::Restart, "restarts"),
         (Fault::Kill, "kills"),
         (Fault::PowerCut, "power cuts"),
@@ -126,6 +130,7 @@ impl Fault {
         (Fault::Move, "moves"),
         (Fault::Swap, "swaps"),
         (Fault::Takeover, "takeovers"),
+        (Fault::Unreadable, "unreadable channels"),
     ];
 
     pub(super) fn plural(self) -> &'static str {
@@ -246,6 +251,7 @@ fn draw_roles(rng: &mut Rng, members: usize) -> Vec<(Role, Program)> {
         Role::Visitor(rng.pick(&[ORDERS, TWINS])),
         Role::Locator(rng.pick(&[ORDERS, TWINS, TWINS, NOWHERE])),
         rng.pick(&[Role::Collector, Role::WorkerOfAll]),
+        Role::Census,
     ];
     others.extend(optional.into_iter().filter(|_| rng.percent(45)));
     if rng.percent(50) {

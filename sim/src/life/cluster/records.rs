@@ -15,7 +15,8 @@ pub(super) type Stored = BTreeMap<LogId, (String, Vec<usize>)>;
 pub(super) struct Records {
     /// The sender of each record. The index is the record's id.
     senders: Vec<usize>,
-    opened_senders: usize,
+    /// The channel of each sender.
+    channels: Vec<&'static str>,
     acknowledged: BTreeSet<usize>,
     /// The record that receivers have got at each place.
     seen: BTreeMap<(LogId, u64), usize>,
@@ -38,14 +39,14 @@ struct Reader {
     cursors: BTreeMap<LogId, (u64, u64)>,
 }
 
-fn id_of(record: &Record) -> Option<usize> {
+pub(super) fn id_of(record: &Record) -> Option<usize> {
     str::from_utf8(&record.payload).ok()?.parse().ok()
 }
 
 impl Records {
-    pub(super) fn new_sender(&mut self) -> usize {
-        self.opened_senders += 1;
-        self.opened_senders
+    pub(super) fn new_sender(&mut self, channel: &'static str) -> usize {
+        self.channels.push(channel);
+        self.channels.len() - 1
     }
 
     pub(super) fn new_record(&mut self, sender: usize) -> usize {
@@ -55,6 +56,10 @@ impl Records {
 
     pub(super) fn acknowledge(&mut self, ids: &[usize]) {
         self.acknowledged.extend(ids);
+    }
+
+    pub(super) fn acknowledged_in(&self, channel: &str) -> BTreeSet<usize> {
+        self.acknowledged.iter().copied().filter(|id| self.channels[self.senders[*id]] == channel).collect()
     }
 
     fn reader(&mut self, index: usize) -> &mut Reader {

@@ -7,6 +7,7 @@ use netchan_node::{Error, ErrorKind, Node, Sender};
 use netchan_proto::{Instant, LogId, Start};
 
 use super::plan::{JOBS, Memory, NOWHERE, Role, SPARES, TWINS};
+use super::records::id_of;
 use super::{Cluster, State};
 use crate::life::coverage::{chance, options};
 use crate::life::{SECOND, pause};
@@ -66,6 +67,7 @@ impl Player {
             Role::Worker => self.work(JOBS, false).await,
             Role::WorkerOfAll => self.work(TWINS, true).await,
             Role::Collector => self.collect().await,
+            Role::Census => self.take_census().await,
         }
     }
 
@@ -106,7 +108,7 @@ impl Player {
             create(false) if !creates;
         };
         let sender = builder.open().await?;
-        let number = self.cluster.state().records.new_sender();
+        let number = self.cluster.state().records.new_sender(name);
         loop {
             let since = now();
             self.send_some(&sender, number).await?;
@@ -242,7 +244,7 @@ impl Player {
             _ => {
                 self.cluster.state().choices.begin_search(self.index);
                 let sender = self.node.sender(name).in_cluster().open().await?;
-                let number = self.cluster.state().records.new_sender();
+                let number = self.cluster.state().records.new_sender(name);
                 self.send_some(&sender, number).await?;
             }
         }
@@ -267,6 +269,29 @@ impl Player {
         };
         builder.open().await?.run(JOBS_AT_ONCE, work).await?;
         Err(ended())
+    }
+
+    /// A use that succeeds has delivered every record that it covers. No fault excuses a missing one.
+    async fn take_census(&self) -> Outcome {
+        while !self.cluster.state().calm.has_formed() {
+            sleep(SECOND).await;
+        }
+        let mut missing = self.cluster.state().records.acknowledged_in(TWINS);
+        let builder = options! { self.cluster, self.node.receiver_of(TWINS);
+            from(Start::ZERO);
+            all();
+            follow(false);
+            give_up_after(20 * SECOND) if chance(70);
+        };
+        let mut receiver = builder.open().await?;
+        while let Some(received) = receiver.recv().await? {
+            id_of(&received.record).inspect(|id| _ = missing.remove(id));
+        }
+        match missing.first() {
+            Some(id) => self.judge(Err(format!("succeeds without #{id}"))),
+            None => self.progressed(self.since, "whole censuses"),
+        }
+        Ok(())
     }
 
     async fn collect(&mut self) -> Outcome {

@@ -28,6 +28,8 @@ fn handles_find_and_keep_their_logs_while_members_fail() {
         "moves",
         "swaps",
         "takeovers",
+        "unreadable channels",
+        "whole censuses",
     ] {
         assert!(seen.contains(what), "no {what}");
     }
