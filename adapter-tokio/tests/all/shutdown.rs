@@ -195,7 +195,7 @@ async fn the_earliest_deadline_counts_and_each_call_reports_the_records_that_are
     let both = async { tokio::join!(node.shutdown(Duration::MAX), node.shutdown(Duration::from_millis(50))) };
     let (first, second) = tokio::time::timeout(LONG, both).await.unwrap();
     let reports = [first, second, node.shutdown(LONG).await];
-    assert_eq!(reports.map(|report| records_left(report)), [RECORDS; 3]);
+    assert_eq!(reports.map(records_left), [RECORDS; 3]);
 }
 
 fn records_left(shutdown: Result<ShutdownReport, netchan_tokio::Error>) -> u64 {
