@@ -49,6 +49,13 @@ impl Survey {
         self
     }
 
+    /// The names alone would add up alike in a list whose variants the reader has in another order.
+    #[inline]
+    fn add_variant(&mut self, index: u32, name: &str) -> &mut Survey {
+        self.mix(index.into());
+        self.add_part(name)
+    }
+
     #[inline]
     fn elements(&mut self, kind: &str) -> Elements<'_> {
         self.add(kind);
@@ -153,12 +160,13 @@ impl<'a> ser::Serializer for &'a mut Survey {
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Walked {
+        self.has_parts = true;
         value.serialize(self)
     }
 
     #[inline]
-    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Walked {
-        self.add_part(variant);
+    fn serialize_unit_variant(self, _: &'static str, index: u32, variant: &'static str) -> Walked {
+        self.add_variant(index, variant);
         Ok(())
     }
 
@@ -166,11 +174,11 @@ impl<'a> ser::Serializer for &'a mut Survey {
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         value: &T,
     ) -> Walked {
-        value.serialize(self.add_part(variant))
+        value.serialize(self.add_variant(index, variant))
     }
 
     #[inline]
@@ -197,11 +205,11 @@ impl<'a> ser::Serializer for &'a mut Survey {
     fn serialize_tuple_variant(
         self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         _: usize,
     ) -> Walked<Self> {
-        Ok(self.add_part(variant))
+        Ok(self.add_variant(index, variant))
     }
 
     #[inline]
@@ -213,11 +221,11 @@ impl<'a> ser::Serializer for &'a mut Survey {
     fn serialize_struct_variant(
         self,
         _: &'static str,
-        _: u32,
+        index: u32,
         variant: &'static str,
         _: usize,
     ) -> Walked<Self> {
-        Ok(self.add_part(variant))
+        Ok(self.add_variant(index, variant))
     }
 
     #[inline]
@@ -314,7 +322,24 @@ mod tests {
     // NC-VAL-030
     #[test]
     fn a_shape_is_the_hash_of_the_spec() {
-        assert_eq!(shape((7_u8, vec![Some("a"), None], Ok::<_, ()>(1.5_f32))), 0xc441_45af_30f8_0f31);
+        assert_eq!(shape((7_u8, vec![Some("a"), None], Ok::<_, ()>(1.5_f32))), 0xcf0c_fa3b_95c5_70e9);
+    }
+
+    #[test]
+    fn a_newtype_has_a_field_and_swapped_variants_differ_in_a_list() {
+        struct Variant(u32, &'static str);
+        impl Serialize for Variant {
+            fn serialize<S: ser::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_unit_variant("Side", self.0, self.1)
+            }
+        }
+        assert_ne!(
+            shape(vec![Variant(0, "Buy"), Variant(1, "Sell")]),
+            shape(vec![Variant(0, "Sell"), Variant(1, "Buy")])
+        );
+        let mut survey = Survey::default();
+        ser::Serializer::serialize_newtype_struct(&mut survey, "Celsius", &20_u32).unwrap();
+        assert!(survey.has_parts);
     }
 
     #[test]

@@ -103,7 +103,10 @@ fn a_program_that_returns_after_sending_has_written_its_records<Rt: TestRuntime>
     }
 }
 
-#[expect(clippy::extra_unused_type_parameters, reason = "the name of the test selects the runtime of the program")]
+#[expect(
+    clippy::extra_unused_type_parameters,
+    reason = "the name of the test selects the runtime of the program"
+)]
 fn records_that_another_node_has_not_got_are_reported_on_stderr<Rt: TestRuntime>() {
     let (dir, silent) = (tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let stderr = run_program(dir.path(), &format!("{}/orders", silent.local_addr().unwrap()), false);
