@@ -217,7 +217,8 @@ async fn each_copy_is_refused_by_a_channel_of_another_type() {
         source.delete("app").await.unwrap();
         let values = source.sender("app").typed::<u8>().open().await.unwrap();
         values.send(&b'v').await.unwrap().durable().await.unwrap();
-        assert_eq!(way.once(&source, &hub).await, [Told::Copied(1)], "{way:?}");
+        // A push first reports the deleted channel, which the hub lacks.
+        assert_eq!(way.once(&source, &hub).await.last(), Some(&Told::Copied(1)), "{way:?}");
         assert_eq!(letters(&hub).await, "v", "{way:?}");
     }
 }
@@ -239,7 +240,8 @@ async fn a_new_copy_has_the_protection_of_its_source_and_none_of_its_limits() {
         {
             let sender = source.sender("app").settings(settings.keys(keys)).open().await.unwrap();
             sender.append([NewRecord::new("1").key("ann")]).await.unwrap();
-            assert_eq!(way.once(&source, &hub).await, [Told::Copied(1)], "{way:?}");
+            // A push first reports the channel of the last round, which the hub lacks.
+            assert_eq!(way.once(&source, &hub).await.last(), Some(&Told::Copied(1)), "{way:?}");
             let copy = hub.settings("copy/app").await.unwrap().settings;
             let options = copy.apply_to(&LogOptions::default());
             assert_eq!(copy.key_mode(), Some(keys), "{way:?}");
