@@ -202,3 +202,14 @@ async fn a_tls_record_may_take_longer_than_the_peer_timeout() {
     let sender = node.sender(target).give_up_after(Duration::from_secs(20)).open().await.unwrap();
     sender.append([vec![7; 15_000]]).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_trailing_cursor_does_not_change_where_reading_begins() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    send(&node, "app", "old").await;
+    let mut one = node.receiver("app").trailing_cursor("one").open().await.unwrap();
+    let mut many = node.receiver_of("a*").trailing_cursor("many").open().await.unwrap();
+    send(&node, "app", "new").await;
+    assert_eq!(one.recv().await.unwrap().unwrap().payload, "new");
+    assert_eq!(many.recv().await.unwrap().unwrap().record.payload, "new");
+}

@@ -275,10 +275,10 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
         let Source { trails, has_start, .. } = self.source;
         let (mut options, destination) = self.source.resolve()?;
+        let trailing = options.cursor.take_if(|_| trails);
         if options.cursor.is_some() && !has_start {
             options.start = Start::Earliest;
         }
-        let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let driver = if self.is_of_all {
             let roster = destination.roster(options.resume.is_some()).await?;

@@ -125,7 +125,7 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     /// Has [commits](Receiver::commit) set the cursor of this name, for a program that stores its own position. The channel's node then
     /// knows how far the program is, for metrics, retention and [`Node::retire`](crate::Node::retire).
     ///
-    /// This replaces [`cursor`](Self::cursor). Reading begins at the first record or at [`from`](Self::from), wherever the cursor is, and a commit may move it
+    /// This replaces [`cursor`](Self::cursor). Reading begins at [`from`](Self::from), wherever the cursor is, and a commit may move it
     /// back. Other receivers are not kept from it, so give each program a name of its own.
     pub fn trailing_cursor(self, name: impl AsRef<str>) -> ReceiverBuilder<Rt> {
         let mut builder = self.cursor(name);
@@ -204,10 +204,10 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
         let Source { trails, has_start, .. } = self.0;
         let (mut options, destination) = self.0.resolve()?;
+        let trailing = options.cursor.take_if(|_| trails);
         if options.cursor.is_some() && !has_start {
             options.start = Start::Earliest;
         }
-        let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let events = Events::new(&options.name, event::Source::Receiver);
         let log = match options.start {
