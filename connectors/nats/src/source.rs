@@ -30,7 +30,8 @@ pub(crate) struct Source<'a> {
     pub(crate) template: Template<'a>,
     /// The server has the records before this position.
     pub(crate) confirmed: Position,
-    committed: Position,
+    /// `None` once a roll-back is reported. A restored cursor reports it again until it is committed, even at the same position.
+    committed: Option<Position>,
     next_commit: Instant,
     /// The reason why no more records come. An error waits here until those before it are published.
     end: Option<Result<()>>,
@@ -41,11 +42,12 @@ impl<'a> Source<'a> {
     pub(crate) async fn open(bridge: &'a Bridge, stream: &str) -> Result<Option<Source<'a>>> {
         let template = Template::parse(&bridge.subject)?;
         let cursor = format!("nats-{:016x}", bridge.position_id(stream) >> 64);
-        let (receiver, confirmed) = tokio::select! {
+        let (receiver, start) = tokio::select! {
             opened = open_at(bridge, bridge.cursor.as_ref().unwrap_or(&cursor)) => opened?,
             () = bridge.stopped() => return Ok(None),
         };
-        let (committed, next_commit) = (confirmed, Instant::now());
+        let confirmed = start.before_restore().unwrap_or(start);
+        let (committed, next_commit) = (Some(confirmed), Instant::now());
         Ok(Some(Source { bridge, receiver, template, confirmed, committed, next_commit, end: None }))
     }
 
@@ -63,7 +65,7 @@ impl<'a> Source<'a> {
     /// reaches `most_bytes`. Cancel safe.
     pub(crate) async fn next(&mut self, most: usize, most_bytes: usize) -> Vec<Outgoing> {
         let (stopped, commit) = (self.bridge.stopped(), sleep_until(self.next_commit));
-        let has_progress = self.confirmed != self.committed;
+        let has_progress = self.committed != Some(self.confirmed);
         tokio::select! {
             biased;
             () = stopped => self.end = Some(Ok(())),
@@ -76,9 +78,11 @@ impl<'a> Source<'a> {
     fn poll_batch(&mut self, cx: &mut Context<'_>, most: usize, most_bytes: usize) -> Poll<Vec<Outgoing>> {
         report_events(self.bridge, &mut self.receiver, cx);
         let (mut batch, mut bytes) = (Vec::new(), 0);
+        let committed = self.committed;
         while !self.has_ended() && batch.len() < most && bytes < most_bytes {
             match self.poll_record(cx) {
-                Poll::Pending if batch.is_empty() => return Poll::Pending,
+                // After a roll-back, the caller has to commit although no record has come.
+                Poll::Pending if batch.is_empty() && self.committed == committed => return Poll::Pending,
                 Poll::Pending => break,
                 Poll::Ready(Ok(Some(outgoing))) => {
                     bytes += outgoing.message.wire_size();
@@ -109,6 +113,9 @@ impl<'a> Source<'a> {
                 }
                 Ok(None) => return Poll::Ready(Ok(None)),
                 Err(error) if error.kind().is_loss() => {
+                    if matches!(error.kind(), ErrorKind::Truncated { .. }) {
+                        self.committed = None;
+                    }
                     self.bridge.report(Event::Missing(error));
                 }
                 Err(error) => return Poll::Ready(Err(error.into())),
@@ -121,13 +128,14 @@ impl<'a> Source<'a> {
     }
 
     async fn commit(&mut self) -> Result<()> {
-        if self.confirmed != self.committed {
+        if self.committed != Some(self.confirmed) {
             match self.receiver.commit(self.confirmed).await {
                 // One side was rolled back, which has an event of its own.
                 Err(error) if matches!(error.kind(), ErrorKind::CursorBack | ErrorKind::BeyondEnd) => {}
                 result => result?,
             }
-            (self.committed, self.next_commit) = (self.confirmed, Instant::now() + COMMIT_EVERY);
+            self.committed = Some(self.confirmed);
+            self.next_commit = Instant::now() + COMMIT_EVERY;
         }
         Ok(())
     }

@@ -322,7 +322,7 @@ impl Source {
     pub fn offset_to_continue(&self, unfinished: Option<Offset>) -> Option<Offset> {
         match &self.kind {
             Kind::Channel { receiver, .. } => {
-                unfinished.or_else(|| receiver.position().map(|position| position.offset))
+                unfinished.or_else(|| receiver.position().map(|at| at.before_restore().unwrap_or(at).offset))
             }
             Kind::Pattern { .. } => None,
         }

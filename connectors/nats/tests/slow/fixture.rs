@@ -142,14 +142,22 @@ fn sendable<F: Future + Send>(future: F) -> impl Future<Output = F::Output> {
 pub(crate) struct Channel {
     pub(crate) node: Node,
     events: Arc<Mutex<String>>,
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl Channel {
     pub(crate) async fn new() -> Channel {
         let data = tempfile::tempdir().unwrap();
         let node = Node::builder().data_dir(data.path()).start().await.unwrap();
-        Channel { node, events: Arc::default(), _data: data }
+        Channel { node, events: Arc::default(), data }
+    }
+
+    /// Starts the node again, as on a directory that was restored.
+    pub(crate) async fn restored(self) -> Channel {
+        self.node.shutdown(TIMEOUT).await.unwrap();
+        std::fs::write(self.data.path().join("restored"), "").unwrap();
+        let node = Node::builder().data_dir(self.data.path()).start().await.unwrap();
+        Channel { node, ..self }
     }
 
     pub(crate) async fn with(words: &str) -> Channel {

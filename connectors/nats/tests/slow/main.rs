@@ -4,6 +4,7 @@
 mod back_pressure;
 mod cluster;
 mod fixture;
+mod restores;
 mod settings;
 mod sites;
 
