@@ -36,6 +36,10 @@ pub struct PatternCursor {
 }
 
 impl PatternCursor {
+    /// Begins the pattern of each [stand-in](Self::stand_in).
+    #[doc(hidden)]
+    pub const STAND_IN_PREFIX: &str = "netchan.places/";
+
     /// A request with these fields.
     #[must_use]
     pub fn new(pattern: Pattern, cursor: CursorName, place: DeletionsPlace) -> PatternCursor {
@@ -53,7 +57,7 @@ impl PatternCursor {
         }
         let digest: [u8; 32] = hash.finalize().into();
         let id = u128::from_be_bytes(std::array::from_fn(|at| digest[at]));
-        Pattern::new(&format!("netchan.places/{id:032x}")).ok()
+        Pattern::new(&format!("{}{id:032x}", PatternCursor::STAND_IN_PREFIX)).ok()
     }
 
     pub(super) fn parse(input: &[u8]) -> Parsed<'_, PatternCursor> {

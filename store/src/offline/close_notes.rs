@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use netchan_proto::batch::BatchHeader;
+use netchan_proto::wire::PatternCursor;
 
 use super::files::{read_decoded, segments};
 use super::verify_segment::{CHUNK, FoundBatch, batch_at};
@@ -15,6 +16,7 @@ use crate::log::CloseNote;
 use crate::log::scan::{Location, Window, search};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
 use crate::meta::{Meta, join};
+use crate::pattern_entry::StoredPattern;
 use crate::store::DURABLE_KEY;
 
 /// How each log ended when it was closed, by its directory. Records that are missing before that end are damage, not a torn tail.
@@ -34,7 +36,8 @@ pub(super) fn close_notes(disk: &dyn Disk) -> io::Result<BTreeMap<String, CloseN
     Ok(notes)
 }
 
-/// True if the state log has changes other than close notes and the marks of restored cursors beyond the `known_len` of each of its segments.
+/// True if the state log has changes beyond the `known_len` of each of its segments, other than those that mere reading leaves:
+/// close notes, the marks of restored cursors, and places among the deletions that hold no channel.
 pub(crate) fn has_more_than_close_notes(
     disk: &dyn Disk,
     known_len: impl Fn(&str) -> u64,
@@ -42,7 +45,10 @@ pub(crate) fn has_more_than_close_notes(
     let mut has_more = false;
     changes_after(disk, known_len, |key, value| {
         let is_mark = key.starts_with(restored::MARK) && value.is_some();
-        has_more |= !is_mark && !key.starts_with(DURABLE_KEY.as_bytes());
+        let is_place = value
+            .and_then(|value| StoredPattern::decode(key, value))
+            .is_some_and(|stored| stored.pattern.as_str().starts_with(PatternCursor::STAND_IN_PREFIX));
+        has_more |= !is_mark && !is_place && !key.starts_with(DURABLE_KEY.as_bytes());
     })?;
     Ok(has_more)
 }

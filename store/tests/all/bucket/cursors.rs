@@ -1,6 +1,6 @@
 //! The cursors of a restored directory.
 
-use netchan_proto::wire::CursorKey;
+use netchan_proto::wire::{CursorKey, DeletionsPlace, PatternCursor};
 use netchan_proto::{CursorName, Offset, Positions, Start, Timestamp};
 use netchan_store::bucket::BucketMode;
 
@@ -76,4 +76,20 @@ fn a_directory_that_was_only_opened_after_its_restore_continues_the_backup() {
     let owner = Owner::start(&disk, &bucket.options()).unwrap();
     assert_eq!(roll_back(&owner.store, "c"), Some(1));
     owner.close();
+}
+
+/// NC-BKT-046
+#[test]
+fn the_place_of_a_push_without_a_cursor_is_no_change_of_a_restored_directory() {
+    for (pattern, continues) in
+        [(PatternCursor::stand_in(["push"]).unwrap(), true), ("**".parse().unwrap(), false)]
+    {
+        let bucket = with_cursors(BucketMode::Backup, &[]).1;
+        let disk = bucket.restored();
+        let store = Store::open(Arc::new(disk.clone()), StoreOptions::default()).unwrap();
+        let place = PatternCursor::new(pattern, CursorName::new("push").unwrap(), DeletionsPlace::After(1));
+        store.cursors().renew_pattern(&place, NOW).unwrap();
+        store.close();
+        assert_eq!(Owner::start(&disk, &bucket.options()).map(Owner::close).is_ok(), continues);
+    }
 }
