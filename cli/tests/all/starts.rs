@@ -117,6 +117,19 @@ fn records_that_the_reader_of_a_pipe_has_not_read_come_again() {
 }
 
 #[test]
+fn a_cursor_keeps_what_the_reader_of_a_pipe_has_read_of_a_backlog() {
+    let dir = TestDir::new();
+    let lines = (0..20_000).map(|number| format!("{number:099}\n")).collect::<Vec<_>>().concat();
+    dir.run_with_stdin("send x --listen none", lines.as_bytes()).success();
+    let words = "recv x --no-follow --cursor c --commit-every 1h";
+    let mut receiver = dir.netchan(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    receiver.stdout.take().unwrap().read_exact(&mut vec![0; 1_000_000]).unwrap();
+    assert!(receiver.wait().unwrap().success());
+    let rest = dir.run(words).success().text();
+    assert!(lines.ends_with(&rest) && (1_000_000..1_400_000).contains(&rest.len()), "{}", rest.len());
+}
+
+#[test]
 fn a_position_that_cannot_be_saved_is_refused_before_any_record() {
     for output in ["", "--exec cat", "--output files/ --files"] {
         let dir = letters();

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::event::{Event, Events};
 use super::options::Options;
+use super::pipe::Flow;
 use super::position::{PositionFile, Saved, Scope};
 use super::sink::{Opening, Sink};
 use crate::error::{Error, Result};
@@ -246,6 +247,22 @@ impl Exporter {
     /// # Errors
     /// The output cannot be written, or its reader is gone.
     pub fn write(&mut self, positions: impl FnOnce() -> ChannelPositions) -> Result<()> {
+        self.write_ahead(positions)?;
+        self.wait_until_read()
+    }
+
+    /// Blocks until the reader of a pipe has read all that was written.
+    pub(super) fn wait_until_read(&mut self) -> Result<()> {
+        if let Sink::Stream(stream) = &mut self.output { stream.wait_until_read() } else { Ok(()) }
+    }
+
+    /// Returns how far the reader is, if the output is a stream.
+    pub(super) fn flow(&self) -> Option<Flow> {
+        if let Sink::Stream(stream) = &self.output { Some(stream.flow()) } else { None }
+    }
+
+    /// Like [`write`](Self::write), but it waits for the reader of a pipe only if a position file is saved next.
+    pub(super) fn write_ahead(&mut self, positions: impl FnOnce() -> ChannelPositions) -> Result<()> {
         let is_closed = self.is_closed();
         if let Sink::Stream(stream) = &mut self.output
             && (stream.see_changes(&self.events)? || is_closed && stream.is_buffered())
@@ -257,6 +274,9 @@ impl Exporter {
                 let is_buffered = stream.is_buffered();
                 // What could not be written is not there.
                 stream.write()?;
+                if self.file.is_some() {
+                    stream.wait_until_read()?;
+                }
                 self.is_ahead |= is_buffered;
                 Ok(())
             }

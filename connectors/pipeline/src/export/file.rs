@@ -13,7 +13,6 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr, write};
 
 use super::length::{Length, length_of, saved_length, truncate_to};
-use super::pipe;
 use crate::error::{Context, Error, Result};
 use crate::export::event::{Event, Events};
 
@@ -152,12 +151,12 @@ impl OutputFile {
         Ok(())
     }
 
-    /// Blocks until the reader has read all that was written, if this is a pipe.
+    /// Returns the file, if it is a pipe.
     ///
     /// # Errors
-    /// As [`pipe::wait_until_empty`].
-    pub(crate) fn wait_until_read(&self) -> io::Result<()> {
-        if self.file.metadata()?.file_type().is_fifo() { pipe::wait_until_empty(&self.file) } else { Ok(()) }
+    /// Its type cannot be read.
+    pub(crate) fn as_pipe(&self) -> io::Result<Option<&File>> {
+        Ok(self.file.metadata()?.file_type().is_fifo().then_some(&self.file))
     }
 
     /// Makes what was written survive a power failure, if it went to a regular file.

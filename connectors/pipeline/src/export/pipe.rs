@@ -17,39 +17,95 @@ const PAUSE_DIVISOR: u32 = 16;
 /// A longer pause would delay the next record for a reader that wakes up, and a shorter one costs more while it does not read.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
-/// Blocks until the pipe is empty. No system has an event for that, so it looks again and again.
+/// The numbers of bytes that a run has written, and that its reader is known to have read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Flow {
+    pub(super) written: u64,
+    pub(super) read: u64,
+}
+
+/// Blocks until the reader has read the bytes that are in the pipe now. No system has an event for that, so it looks again and again.
 ///
 /// # Errors
 /// [`ErrorKind::BrokenPipe`] if the reader has ended before that.
-pub(super) fn wait_until_empty(pipe: &File) -> io::Result<()> {
+pub(super) fn wait_until_read(pipe: &File) -> io::Result<()> {
     let began = Instant::now();
-    loop {
+    // Another writer may keep the pipe from ever becoming empty, so this adds up the decreases.
+    let mut before = unread(pipe)?;
+    let mut left = before;
+    while left > 0 {
+        let state = poll_for_room(pipe, Duration::ZERO)?;
         // A reader may read the last bytes and end between these two looks, so they have to be in this order.
-        let was_gone = is_reader_gone(pipe)?;
-        if is_empty(pipe)? {
-            return Ok(());
+        let now = unread(pipe)?;
+        left = left.saturating_sub(before.saturating_sub(now));
+        before = now;
+        if left == 0 {
+            break;
         }
-        if was_gone {
+        if is_reader_gone(state) {
             return Err(ErrorKind::BrokenPipe.into());
         }
-        match began.elapsed() {
-            waited if waited < YIELD_TIME => thread::yield_now(),
-            waited => thread::sleep(MAX_PAUSE.min(waited / PAUSE_DIVISOR)),
+        let waited = began.elapsed();
+        let pause = MAX_PAUSE.min(waited / PAUSE_DIVISOR);
+        if waited < YIELD_TIME {
+            thread::yield_now();
+        } else if state.contains(PollFlags::OUT) {
+            thread::sleep(pause);
+        } else {
+            // Another writer fills a full pipe again at once, so a sleep would miss the decrease.
+            poll_for_room(pipe, pause)?;
         }
     }
+    Ok(())
 }
 
-fn is_empty(pipe: &File) -> io::Result<bool> {
-    if cfg!(target_vendor = "apple") {
-        // The writing end shows the unread bytes only as its size, and only while there is a reader.
-        return Ok(pipe.metadata()?.len() == 0 && !is_reader_gone(pipe)?);
+/// The number of bytes in the pipe, of all its writers.
+pub(super) fn unread(pipe: &File) -> io::Result<u64> {
+    if !cfg!(target_vendor = "apple") {
+        return Ok(ioctl_fionread(pipe)?);
     }
-    Ok(ioctl_fionread(pipe)? == 0)
+    // The writing end shows the unread bytes only as its size, and only while there is a reader.
+    let size = pipe.metadata()?.len();
+    if is_reader_gone(poll_for_room(pipe, Duration::ZERO)?) {
+        Err(ErrorKind::BrokenPipe.into())
+    } else {
+        Ok(size)
+    }
 }
 
-fn is_reader_gone(pipe: &File) -> io::Result<bool> {
+fn poll_for_room(pipe: &File, limit: Duration) -> io::Result<PollFlags> {
     // macOS reports a closed pipe only to a poll for writing.
     let mut watched = [PollFd::new(pipe, PollFlags::OUT)];
-    retry_on_intr(|| poll(&mut watched, Some(&Timespec::default())))?;
-    Ok(watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP))
+    let limit = Timespec::try_from(limit).map_err(io::Error::other)?;
+    retry_on_intr(|| poll(&mut watched, Some(&limit)))?;
+    Ok(watched[0].revents())
+}
+
+fn is_reader_gone(state: PollFlags) -> bool {
+    state.intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    #[test]
+    fn the_wait_ends_although_another_writer_never_lets_the_pipe_become_empty() {
+        let (mut reader, mut other) = io::pipe().unwrap();
+        let mut own = File::from(OwnedFd::from(other.try_clone().unwrap()));
+        own.write_all(&[0; 200]).unwrap();
+        let waiting = thread::spawn(move || wait_until_read(&own));
+        let began = Instant::now();
+        while !waiting.is_finished() {
+            assert!(began.elapsed() < Duration::from_secs(120), "it still waits");
+            reader.read_exact(&mut [0; 100]).unwrap();
+            thread::yield_now();
+            other.write_all(&[1; 100]).unwrap();
+            thread::yield_now();
+        }
+        waiting.join().unwrap().unwrap();
+    }
 }

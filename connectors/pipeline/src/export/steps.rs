@@ -213,7 +213,7 @@ impl<'a> Export<'a> {
         for record in batch {
             if !self.exporter.has_room_for_borrowed(&record) {
                 (self.unfinished, step) = (Some(record.offset), Some(Step::Taken));
-                self.write()?;
+                self.write_ahead()?;
                 if chooser.is_stopped() {
                     break;
                 }
@@ -262,6 +262,12 @@ impl<'a> Export<'a> {
     /// # Errors
     /// As for [`step`](Self::step).
     pub fn write(&mut self) -> Result<()> {
+        self.write_ahead()?;
+        self.exporter.wait_until_read()
+    }
+
+    /// Leaves the records unread in a pipe if only a commit needs them read. A wait after each write would slow a backlog down.
+    fn write_ahead(&mut self) -> Result<()> {
         self.must_save = false;
         let Export { exporter, source, unfinished, held, .. } = self;
         if !self.is_reached && exporter.saved_positions().is_none() && source.positions().is_empty() {
@@ -275,10 +281,13 @@ impl<'a> Export<'a> {
             }
             positions
         };
-        exporter.write(positions)?;
+        exporter.write_ahead(positions)?;
         exporter.save(positions)?;
         if let Some(cursor) = &mut self.cursor {
             cursor.set_written(positions());
+            if let Some(flow) = exporter.flow() {
+                cursor.see_reader(flow);
+            }
         }
         Ok(())
     }
@@ -396,6 +405,11 @@ impl<'a> Export<'a> {
     /// The position cannot be saved: the next run receives the last records again.
     pub fn finish(&mut self) -> Result<impl Future<Output = Result<(), netchan::Error>>> {
         self.exporter.close()?;
+        if let Some(cursor) = &mut self.cursor
+            && self.exporter.wait_until_read().is_err()
+        {
+            cursor.forget_unread(self.exporter.flow().unwrap_or_default());
+        }
         let positions = self.cursor.as_ref().and_then(CommitSchedule::uncommitted);
         if positions.is_some() {
             self.exporter.sync()?;

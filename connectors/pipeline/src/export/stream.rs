@@ -3,12 +3,14 @@
 //! One write has at most [`MAX_WRITE`] bytes, or one record that is larger. That bounds what a SIGKILL can duplicate (see
 //! [`position`](crate::export::position)).
 
+use std::fs::File;
 use std::io;
 
 use netchan_formats::Encoder;
 use netchan_proto::{BorrowedRecord, ChannelName, Position};
 
 use super::event::Events;
+use super::pipe::{self, Flow};
 use crate::error::{Error, Result};
 use crate::export::file::OutputFile;
 
@@ -27,6 +29,7 @@ pub(crate) struct OutputStream {
     unterminated: bool,
     written_unterminated: bool,
     awaits_reader: bool,
+    flow: Flow,
 }
 
 impl OutputStream {
@@ -41,10 +44,11 @@ impl OutputStream {
             unterminated: false,
             written_unterminated,
             awaits_reader: false,
+            flow: Flow::default(),
         }
     }
 
-    /// With `awaits_reader`, a write to a pipe succeeds only when the reader has read it, so that no position passes unread records.
+    /// With `awaits_reader`, bytes in a pipe count only when the reader has read them, so that no position passes unread records.
     pub(crate) fn awaiting_reader(self, awaits_reader: bool) -> OutputStream {
         OutputStream { awaits_reader, ..self }
     }
@@ -104,10 +108,8 @@ impl OutputStream {
         if self.written_unterminated {
             self.buffer.splice(..0, self.encoder.ending().iter().copied());
         }
-        self.write_buffer().map_err(|error| match error.kind() {
-            io::ErrorKind::BrokenPipe => Error::OutputClosed,
-            _ => Error::Io { what: "the output cannot be written".into(), source: error },
-        })?;
+        self.file.write_all(&self.buffer).map_err(write_error)?;
+        self.flow.written += self.buffer.len() as u64;
         self.written_unterminated = self.unterminated;
         self.buffer.clear();
         // Give back the memory of a single huge record.
@@ -115,9 +117,27 @@ impl OutputStream {
         Ok(())
     }
 
-    fn write_buffer(&mut self) -> io::Result<()> {
-        self.file.write_all(&self.buffer)?;
-        if self.awaits_reader { self.file.wait_until_read() } else { Ok(()) }
+    /// Blocks until the reader of a pipe has read all that was written.
+    ///
+    /// # Errors
+    /// [`Error::OutputClosed`] if it has ended before that.
+    pub(crate) fn wait_until_read(&mut self) -> Result<()> {
+        if let Some(pipe) = self.awaited_pipe().map_err(write_error)? {
+            pipe::wait_until_read(pipe).map_err(write_error)?;
+        }
+        self.flow.read = self.flow.written;
+        Ok(())
+    }
+
+    /// Looks how far the reader is, without waiting for it.
+    pub(super) fn flow(&self) -> Flow {
+        let unread = self.awaited_pipe().and_then(|pipe| pipe.map_or(Ok(0), pipe::unread));
+        let read = unread.map_or(0, |unread| self.flow.written.saturating_sub(unread));
+        Flow { read: read.max(self.flow.read), ..self.flow }
+    }
+
+    fn awaited_pipe(&self) -> io::Result<Option<&File>> {
+        if self.awaits_reader && self.flow.read < self.flow.written { self.file.as_pipe() } else { Ok(None) }
     }
 
     /// The file that takes the records.
@@ -141,9 +161,15 @@ impl OutputStream {
     }
 }
 
+fn write_error(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Error::OutputClosed,
+        _ => Error::Io { what: "the output cannot be written".into(), source: error },
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::fs::File;
     use std::io::{Read, Seek};
 
     use netchan_formats::fixture::received;
