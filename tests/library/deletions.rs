@@ -376,7 +376,77 @@ async fn each_push_without_a_cursor_fails_once_for_the_records_of_a_deleted_chan
     node.create("logs/new", brief).await.unwrap();
     send(&node, "logs/new", 2).await;
     sleep(3 * HOUR).await;
-    assert_eq!(push("one/").await, Err("logs/new 0..2".to_owned()));
+    assert_eq!(push("one/").await, Err("Deleted".to_owned()));
+    assert_eq!(push("one/").await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_reports_no_gap_for_a_channel_that_was_deleted_on_both_sides() {
+    let node = start().await;
+    let plain = async || node.push("logs/*", "plain/").follow(false).run().await;
+    let with_cursor = async || node.push("logs/*", "held/").cursor("hub").follow(false).run().await;
+    send(&node, "logs/a", 5).await;
+    send(&node, "logs/b", 5).await;
+    assert_eq!((plain().await.unwrap(), with_cursor().await.unwrap()), (10, 10));
+    for channel in ["logs/a", "plain/logs/a", "held/logs/a"] {
+        node.delete(channel).await.unwrap();
+    }
+    assert_eq!(with_cursor().await.unwrap(), 0);
+    let doubt = plain().await.unwrap_err();
+    assert_eq!((doubt.kind(), doubt.why()), (ErrorKind::Deleted, Some(ErrorCause::UnknownEnd)));
+    assert_eq!(plain().await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn a_push_keeps_a_deletion_for_its_next_run_while_the_hub_is_down() {
+    let (dir, device) = (tempfile::tempdir().unwrap(), start().await);
+    let hub_at =
+        async |address: &str| Node::builder().data_dir(dir.path()).listen(address).start().await.unwrap();
+    let hub = hub_at("127.0.0.1:0").await;
+    let address = hub.local_addr().unwrap().to_string();
+    let push = async |patience| {
+        let told = Arc::new(Mutex::new(Vec::new()));
+        let heard = Arc::clone(&told);
+        let push = device.push("logs/*", format!("{address}/")).follow(false).give_up_after(patience);
+        let _ = push.on_error(move |error| heard.lock().unwrap().push(describe(Err(error)))).run().await;
+        std::mem::take(&mut *told.lock().unwrap())
+    };
+    send(&device, "logs/a", 5).await;
+    assert_eq!(push(HOUR).await, [""; 0]);
+    send(&device, "logs/a", 2).await;
+    device.delete("logs/a").await.unwrap();
+    hub.shutdown(HOUR).await.unwrap();
+    assert_eq!(push(Duration::from_millis(100)).await, [""; 0]);
+    let _hub = hub_at(&address).await;
+    assert_eq!(push(HOUR).await, ["logs/a 5..7", "logs/a deleted"]);
+}
+
+// NC-REM-020
+#[tokio::test]
+async fn machines_that_pull_to_the_same_prefix_are_each_told_of_a_loss() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let source = Node::builder().data_dir(dirs[0].path()).listen("127.0.0.1:0").start().await.unwrap();
+    let pattern = format!("{}/logs/*", source.local_addr().unwrap());
+    let open = async |dir: &tempfile::TempDir| {
+        Node::builder().data_dir(dir.path()).shared(true).start().await.unwrap()
+    };
+    let pull = async |dir| {
+        let node = open(dir).await;
+        let pulled = node.push(&pattern, "pulled/").follow(false).run().await;
+        node.shutdown(HOUR).await.unwrap();
+        pulled.map_err(|error| describe(Err(error)))
+    };
+    send(&source, "logs/a", 5).await;
+    send(&source, "logs/b", 5).await;
+    assert_eq!((pull(&dirs[1]).await, pull(&dirs[2]).await), (Ok(10), Ok(10)));
+    send(&source, "logs/a", 2).await;
+    source.delete("logs/a").await.unwrap();
+    // The place belongs to the directory, whichever program holds that.
+    let _holder = Node::builder().data_dir(dirs[2].path()).start().await.unwrap();
+    for dir in &dirs[1..] {
+        assert_eq!(pull(dir).await, Err("logs/a 5..7".to_owned()));
+        assert_eq!(pull(dir).await, Ok(0));
+    }
 }
 
 #[tokio::test]

@@ -25,6 +25,12 @@ pub(crate) fn deleted(name: &ChannelName, log: LogId, is_end_known: bool) -> Err
     error.of(name).with_log(Some(log)).with_cause((!is_end_known).then_some(ErrorCause::UnknownEnd))
 }
 
+pub(crate) fn deleted_without_copy(name: &ChannelName, log: LogId) -> Error {
+    let text = "it was deleted, and the hub has no copy, so its records may not have been pushed; a push with a cursor can tell";
+    let error = Error::new(ErrorKind::Deleted, text);
+    error.of(name).with_log(Some(log)).with_cause(Some(ErrorCause::UnknownEnd))
+}
+
 pub(crate) fn missed(pattern: &Pattern) -> Error {
     let text = "more channels were deleted meanwhile than the node remembers; some may have had records that were not read";
     Error::new(ErrorKind::MissedDeletions, text).of(pattern)

@@ -31,6 +31,7 @@ pub enum ErrorCause {
     RecordsLost,
     /// [`ErrorKind::Deleted`] as a [report](crate::PatternBuilder#deleted-channels): the node cannot tell where the channel has ended,
     /// so unread records may be gone without a [`Gap`](ErrorKind::Gap). It is of an earlier release, or was restored.
+    /// For a push without a cursor, it can also mean that the hub has no copy which would show how far the channel was pushed.
     UnknownEnd,
     /// [`ErrorKind::Gap`]: the records are gone with their whole channel, which was deleted or has expired.
     ChannelDeleted,

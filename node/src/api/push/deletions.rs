@@ -26,6 +26,8 @@ const LOOKS_PER_READ: u32 = 5;
 pub(super) struct Reporter {
     /// The place after the last deletion that was fetched. `None` until the source has answered.
     fetched: Option<u64>,
+    /// The place at which this run began.
+    began: u64,
     unreported: VecDeque<Deletion>,
     /// The logs that were missing before those were fetched, each with its name if its lane had not ended before.
     missing: BTreeMap<LogId, Option<ChannelName>>,
@@ -35,19 +37,32 @@ pub(super) struct Reporter {
     has_grown: bool,
 }
 
-/// The pattern cursor of a push to `to`.
-pub(super) fn pattern_cursor(
-    pattern: &Pattern,
-    cursor: Option<&CursorName>,
-    to: &str,
-) -> Option<(Pattern, CursorName)> {
-    match cursor {
-        Some(cursor) => Some((pattern.clone(), cursor.clone())),
-        None => PatternCursor::stand_in(["push", pattern.as_str(), to]).zip(CursorName::new("push").ok()),
-    }
+/// The part of a deleted log that the hub lacks.
+enum Unpushed {
+    From(Offset),
+    /// The hub has no copy. It may have had one, which has expired like its source.
+    Unknown,
+    /// The log may be one of the push's own copies.
+    Nothing,
 }
 
 impl<Rt: Runtime> Push<Rt> {
+    /// The pattern cursor of this push, whose destination is written as `to`.
+    pub(super) async fn pattern_cursor_for(&self, to: &str) -> Result<Option<(Pattern, CursorName)>, Error> {
+        if let Some(cursor) = &self.cursor {
+            return Ok(Some((self.pattern.clone(), cursor.clone())));
+        }
+        let mut subjects = ["push", self.pattern.as_str(), to].map(str::to_owned).to_vec();
+        // Other machines may pull to the same prefix. This node's own id would be a new one in each run beside `serve`.
+        if self.hub.is_none()
+            && self.source.is_some()
+            && let Some(Reply::Status(holder)) = self.ask(&self.hub, Request::Status).await?
+        {
+            subjects.push(holder.node.to_string());
+        }
+        Ok(PatternCursor::stand_in(subjects).zip(CursorName::new("push").ok()))
+    }
+
     /// Stores the pattern cursor, unless that was done lately.
     pub(super) async fn renew_hold(&self) {
         let is_due = |due: Instant| due <= self.runtime.now();
@@ -60,14 +75,16 @@ impl<Rt: Runtime> Push<Rt> {
     async fn store_hold(&self, place: DeletionsPlace) -> bool {
         let Some((pattern, cursor)) = self.pattern_cursor.clone() else { return true };
         let request = Request::PatternCursor(PatternCursor::new(pattern, cursor, place));
+        let failure = match self.cursor {
+            Some(_) => "cannot store the cursor of the push",
+            None => "the push goes on, but cannot note for its next run which deletions it has seen",
+        };
         let stored = match Arc::clone(&self.runtime).request(request, self.source.clone()).await {
             // The source is too old, or the token may store no cursors.
             Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Permission) => true,
             // The list of channels reports that.
             Err(error) if error.kind() == ErrorKind::Unreachable => false,
-            stored => self
-                .tolerate(stored.map_err(|error| error.about("cannot store the cursor of the push")))
-                .is_some(),
+            stored => self.tolerate(stored.map_err(|error| error.about(failure))).is_some(),
         };
         if stored {
             lock(&self.progress).hold_due = self.runtime.now().plus(HOLD_RENEWAL);
@@ -82,7 +99,9 @@ impl<Rt: Runtime> Push<Rt> {
             if self.cursor.is_none() {
                 reporter.fetched = self.stored_place().await?;
             }
-            self.fetch_deletions(&mut reporter).await.map(|()| reporter)
+            self.fetch_deletions(&mut reporter).await?;
+            reporter.began = reporter.fetched.unwrap_or_default();
+            Ok(reporter)
         })
         .await
     }
@@ -108,7 +127,8 @@ impl<Rt: Runtime> Push<Rt> {
     pub(super) async fn follow_deletions(&self, mut reporter: Reporter) -> ! {
         let mut looks = 0;
         loop {
-            self.report_fetched(&mut reporter).await;
+            // The lanes report a hub that is down, and the next look asks it again.
+            let _ = self.report_fetched(&mut reporter).await;
             self.runtime.pause(INTERVAL).await;
             looks += 1;
             if reporter.unreported.is_empty()
@@ -141,17 +161,31 @@ impl<Rt: Runtime> Push<Rt> {
     }
 
     /// Reports in the order of the list, up to the first log whose lane may still have records to send.
-    pub(super) async fn report_fetched(&self, reporter: &mut Reporter) {
+    ///
+    /// # Errors
+    /// The hub cannot be asked for now. The place stays before that log.
+    pub(super) async fn report_fetched(&self, reporter: &mut Reporter) -> Result<(), Error> {
+        let reported = self.report_in_order(reporter).await;
+        self.save_place(reporter).await;
+        reported
+    }
+
+    async fn report_in_order(&self, reporter: &mut Reporter) -> Result<(), Error> {
         while let Some(next) = reporter.unreported.front() {
             if lock(&self.progress).is_running(next.log) {
                 break;
             }
-            let from = self.first_unpushed(next).await;
             let Deletion { name, log, end, number, .. } = next;
-            if let Some((from, to)) = from.zip(*end).filter(|(from, to)| from < to) {
-                self.report(deletion::gap(name, *log, from, to));
+            let unpushed = self.unpushed(next, *number <= reporter.began).await?;
+            if let (Unpushed::From(from), Some(end)) = (&unpushed, end)
+                && from < end
+            {
+                self.report(deletion::gap(name, *log, *from, *end));
             }
-            self.report(deletion::deleted(name, *log, end.is_some()));
+            self.report(match unpushed {
+                Unpushed::Unknown => deletion::deleted_without_copy(name, *log),
+                Unpushed::From(_) | Unpushed::Nothing => deletion::deleted(name, *log, end.is_some()),
+            });
             lock(&self.progress).set_reported(*log);
             reporter.missing.remove(log);
             reporter.unsaved = Some(*number);
@@ -168,7 +202,7 @@ impl<Rt: Runtime> Push<Rt> {
         {
             reporter.unsaved = reporter.fetched;
         }
-        self.save_place(reporter).await;
+        Ok(())
     }
 
     async fn save_place(&self, reporter: &mut Reporter) {
@@ -179,18 +213,18 @@ impl<Rt: Runtime> Push<Rt> {
         }
     }
 
-    /// The first offset of a deleted log that the hub lacks. `None` if the log may be one of the push's own copies.
-    async fn first_unpushed(&self, deleted: &Deletion) -> Option<Offset> {
+    /// `is_earlier`: the log was deleted before this run, which would otherwise have sent it again to a hub without a copy.
+    async fn unpushed(&self, deleted: &Deletion, is_earlier: bool) -> Result<Unpushed, Error> {
         if let Some(pushed) = lock(&self.progress).pushed(deleted.log) {
-            return Some(pushed);
+            return Ok(Unpushed::From(pushed));
         }
         let known = deleted.cursor.unwrap_or_default();
         let is_one_node = self.hub == self.source || lock(&self.progress).has_met_own_copy;
         if is_one_node && known == Offset::ZERO && deleted.name.as_str().starts_with(&self.prefix) {
-            return None;
+            return Ok(Unpushed::Nothing);
         }
         if deleted.end.is_none_or(|end| end <= known) {
-            return Some(known);
+            return Ok(Unpushed::From(known));
         }
         // An earlier run may have come further than its cursor.
         let at_hub = async {
@@ -198,6 +232,16 @@ impl<Rt: Runtime> Push<Rt> {
                 Lane::open_sender(self.sender_for(&deleted.name)?.create(false), deleted.log).await?;
             Lane::resume(sender, deleted.log, |text| Error::new(ErrorKind::Exists, text)).await
         };
-        Some(at_hub.await.ok().and_then(|lane| lane.position()).map_or(known, |at| at.offset))
+        match at_hub.await.map(|lane| lane.position()) {
+            Ok(Some(at)) => Ok(Unpushed::From(at.offset)),
+            Err(error) if error.is_retryable() || concerns_all(&error) => Err(error),
+            _ if is_earlier && self.cursor.is_none() => Ok(Unpushed::Unknown),
+            _ => Ok(Unpushed::From(known)),
+        }
     }
+}
+
+/// Returns true if the hub has not answered for the one channel, but is away or has refused the push.
+fn concerns_all(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Unreachable | ErrorKind::Auth | ErrorKind::Version | ErrorKind::Closed)
 }

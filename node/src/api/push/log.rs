@@ -68,7 +68,7 @@ impl<Rt: Runtime> Push<Rt> {
         copied.and(saved).map(|()| sender.publisher().cloned())
     }
 
-    async fn ask(&self, node: &Option<Remote>, request: Request) -> Result<Option<Reply>, Error> {
+    pub(super) async fn ask(&self, node: &Option<Remote>, request: Request) -> Result<Option<Reply>, Error> {
         Ok(self.patiently(|| Arc::clone(&self.runtime).request(request.clone(), node.clone())).await?.pop())
     }
 

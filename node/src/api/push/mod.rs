@@ -122,7 +122,9 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     ///
     /// - [`ErrorKind::Gap`] and [`ErrorKind::Truncated`] tell of records that the source no longer has.
     /// - [`ErrorKind::Deleted`] and [`ErrorKind::MissedDeletions`] come as for a [receiver](crate::PatternBuilder::report_deletions), after
-    ///   a gap for the records that the hub lacks. That includes the deletions since the last run.
+    ///   a gap for the records that the hub lacks. That includes the deletions since the last run. If the hub has no copy of such a
+    ///   channel, only a [cursor](Self::cursor) tells whether it was pushed. Without one, there is no gap, and the deletion has the
+    ///   cause [`UnknownEnd`](crate::ErrorCause::UnknownEnd).
     /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage, or while the hub is full.
     /// - The cause [`RecordsLost`](crate::ErrorCause::RecordsLost) tells that the hub has lost records. They are sent again.
     /// - [`ErrorKind::Exists`] may only warn that a new copy follows other records.
@@ -158,22 +160,23 @@ impl<Rt: Runtime> PushBuilder<Rt> {
             let (on_error, sent) = (Mutex::new(on_error), AtomicU64::new(0));
             let cursor = options.cursor.as_deref().map(CursorName::new).transpose()?;
             let (memory, progress) = (MemoryBudget::new(MEMORY), Mutex::default());
-            let pattern_cursor = deletions::pattern_cursor(&pattern, cursor.as_ref(), &to);
-            let push = Arc::new(Push {
+            let mut push = Push {
                 runtime,
                 source,
                 pattern,
                 hub,
                 prefix,
                 cursor,
-                pattern_cursor,
+                pattern_cursor: None,
                 options,
                 on_error,
                 untold_loss: Mutex::new(None),
                 sent,
                 memory,
                 progress,
-            });
+            };
+            push.pattern_cursor = push.pattern_cursor_for(&to).await?;
+            let push = Arc::new(push);
             let sent = run::run(Arc::clone(&push)).await?;
             lock(&push.untold_loss).take().map_or(Ok(sent), Err)
         })

@@ -59,8 +59,8 @@ pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> 
         return copied;
     }
     let fetched = push.fetch_deletions(&mut reporter).await;
-    push.report_fetched(&mut reporter).await;
-    copied.and_then(|records| fetched.map(|()| records))
+    let reported = push.report_fetched(&mut reporter).await;
+    copied.and_then(|records| fetched.and(reported).map(|()| records))
 }
 
 /// A log that has ended and its sender, unless it was not copied at all.

@@ -49,6 +49,15 @@ impl Ledger {
                 let is_true = any(|log| log.gone.is_some() || log.has_returned)
                     || self.note_other_history(flow, &logs, &error);
                 self.note_deletion(flow, &logs);
+                // Without a cursor or a copy, a push cannot know which records it has sent (docs/fleets.md).
+                if flow == Flow::Push
+                    && !self.plan.readings[&flow].has_cursor
+                    && error.why() == Some(ErrorCause::UnknownEnd)
+                {
+                    let gone: Vec<usize> =
+                        logs.into_iter().filter(|log| self.logs[*log].gone.is_some()).collect();
+                    self.reader(flow).warned_of.extend(gone);
+                }
                 ("reported deletions", is_true)
             }
             ErrorKind::MissedDeletions => ("missed deletions", self.note_missed_deletions(flow)),
