@@ -169,7 +169,7 @@ async fn confirm_truncate(node: &Node, selection: &Selection, before: Before) ->
             }
             records_before(&infos, &target.to_string(), before)
         }
-        Selection::Matching { pattern, channels } => {
+        Selection::Matching { pattern, channels, .. } => {
             let infos: Vec<LogInfo> = channels.iter().map(|(_, info)| info.clone()).collect();
             let names = format!("{}, which match {pattern},", counted(infos.len() as u64, "channel"));
             records_before(&infos, &names, before)

@@ -108,32 +108,41 @@ pub(super) async fn of_cluster(
     status: Status,
 ) -> Result<(Vec<(MemberInfo, String, LogInfo)>, Result<Exit>)> {
     let (mut rows, mut failed) = (Vec::new(), false);
-    let members = members::list(node, cluster, None).await?;
-    if members.len() == 1 {
-        status.tell("only the channels of one node: it knows no other member, or has reached no address of its --join yet");
+    let listed = members::list(node, cluster, None).await?;
+    let members = node.complete_members(listed.clone()).await.unwrap_or_else(|error| {
+        failed = true;
+        status.warn(error);
+        listed
+    });
+    if members.len() == 1 && !failed {
+        status.tell("only the channels of one node: it knows no other member");
     }
     let down = members.iter().filter(|member| !member.state.is_running()).cloned().collect();
     for missing in node.still_missing(down).await? {
         failed = true;
         status.warn(format_args!("without the channels of {}", members::label(&missing)));
     }
-    let running = members.iter().filter(|member| member.state.is_running());
-    for (member, address) in running.filter_map(|member| Some((member, members::address(member)?))) {
-        match node.channel_entries(format!("{address}/{names}")).await {
+    let here = node.status("").await.ok().map(|status| status.node);
+    for member in &members {
+        let place = match members::address(member) {
+            Some(address) if member.state.is_running() => format!("{address}/"),
+            // This machine's channels can be read without a member that serves them.
+            _ if Some(member.node) == here => "./".to_owned(),
+            _ => continue,
+        };
+        match node.channel_entries(format!("{place}{names}")).await {
             Ok(entries) => {
                 let (channels, unreadable) = readable(entries, status);
                 failed |= unreadable > 0;
-                rows.extend(
-                    channels
-                        .into_iter()
-                        .map(|info| (member.clone(), format!("{address}/{}", info.name), info)),
-                );
+                let place = place.trim_start_matches("./");
+                let row = |info: LogInfo| (member.clone(), format!("{place}{}", info.name), info);
+                rows.extend(channels.into_iter().map(row));
             }
             // It has no data directory, and need not listen.
             Err(_) if member.node.is_temporary() => {}
             Err(error) => {
                 failed = true;
-                status.warn(format_args!("{address}: {error}"));
+                status.warn(format_args!("{}: {error}", place.trim_end_matches('/')));
             }
         }
     }
@@ -357,18 +366,18 @@ pub(crate) async fn seal(args: args::Seal, status: Status) -> Result<Exit> {
 pub(crate) async fn rm(args: args::Rm, status: Status) -> Result<Exit> {
     let (node, selection) = select(&args.home, &args.target).await?;
     if !args.yes {
-        confirm_rm(&node, &selection).await?;
+        confirm_rm(&node, &selection, status).await?;
     }
     let delete = async |target: &Target| {
         node.delete(target.to_string()).await?;
         selection.say(status, format_args!("{target} is deleted"));
         Ok(())
     };
-    selection.for_each(status, delete).await
+    selection.for_each_even_unreadable(status, delete).await
 }
 
 /// Asks before channels are deleted. Those that match a pattern are listed first.
-async fn confirm_rm(node: &Node, selection: &Selection) -> Result<()> {
+async fn confirm_rm(node: &Node, selection: &Selection, status: Status) -> Result<()> {
     let (what, infos) = match selection {
         Selection::One(target) => {
             require_terminal(format_args!(
@@ -377,10 +386,11 @@ async fn confirm_rm(node: &Node, selection: &Selection) -> Result<()> {
             ))?;
             (target.to_string(), infos(node, target).await?)
         }
-        Selection::Matching { channels, .. } => {
+        Selection::Matching { channels, unreadable, .. } => {
             let infos: Vec<LogInfo> = channels.iter().map(|(_, info)| info.clone()).collect();
             print(&channel_table(&named(infos.clone())))?;
-            let what = counted(infos.len() as u64, "channel");
+            unreadable.iter().for_each(|(_, error)| status.warn(error));
+            let what = counted((infos.len() + unreadable.len()) as u64, "channel");
             require_terminal(format_args!("this deletes {what} with all records: add --yes to do that"))?;
             (what, infos)
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, CursorInfo, ErrorKind, LogInfo, Names, Node, Pattern, Start, Target, parse_names,
+    ChannelName, CursorInfo, Error, ErrorKind, LogInfo, Names, Node, Pattern, Start, Target, parse_names,
     parse_pattern,
 };
 use netchan_formats::time;
@@ -23,8 +23,8 @@ use crate::terminal::units::counted;
 
 pub(crate) async fn run(args: args::Cursor, status: Status) -> Result<Exit> {
     match args.what {
-        What::Ls(args) => ls(args).await,
-        What::Show(args) => show(args).await,
+        What::Ls(args) => ls(args, status).await,
+        What::Show(args) => show(args, status).await,
         What::Set(args) => set(args.of, &args.start, true, args.json, status).await,
         What::Reset(args) => set(args.of, &args.start, false, args.json, status).await,
         What::Rm(args) => rm(args.of, status).await,
@@ -32,7 +32,7 @@ pub(crate) async fn run(args: args::Cursor, status: Status) -> Result<Exit> {
 }
 
 /// Lists the cursors of a node, of a channel with its partitions, or of the channels that match a pattern.
-async fn ls(args: args::CursorLs) -> Result<Exit> {
+async fn ls(args: args::CursorLs, status: Status) -> Result<Exit> {
     let is_list = args.place.is_empty() || Pattern::is_meant(&args.place);
     if is_list && parse_names(&args.place)?.0.is_none() && existing::missing_dir(&args.home)?.is_some() {
         return print(&if args.json { Vec::new() } else { cursor_table(&[], |_| None) });
@@ -43,28 +43,55 @@ async fn ls(args: args::CursorLs) -> Result<Exit> {
         Names::Prefix(_) => node.cursors(&args.place).await?,
         Names::Pattern(_) => matching(&node, &args.place).await?,
     };
-    // All channels whose names begin with this one: perhaps more than are needed.
-    let channels: BTreeMap<String, LogInfo> =
-        node.channels(&args.place).await?.into_iter().map(|info| (info.name.to_string(), info)).collect();
+    let mut entries = node.channel_entries(&args.place).await?;
+    // The list has all channels whose names begin with this one.
+    if let Names::Prefix(name) = &names
+        && !name.as_str().is_empty()
+    {
+        let is_meant = |it: &ChannelName| it.as_str() == name.as_str() || it.base().as_str() == name.as_str();
+        entries.retain(|entry| name_of(entry).is_some_and(is_meant));
+    }
     if cursors.is_empty()
         && let Names::Prefix(name) = names
         && !name.as_str().is_empty()
-        && !channels.contains_key(name.as_str())
+        && !entries.iter().filter_map(name_of).any(|channel| channel.as_str() == name.as_str())
     {
-        let is_partition =
-            |channel: &ChannelName| channel.partition().is_some() && channel.base().as_str() == name.as_str();
-        if !channels.values().any(|info| is_partition(&info.name)) {
+        if entries.is_empty() {
             bail!("there is no channel {}; netchan ls lists the existing ones", args.place);
         }
         cursors = matching(&node, &format!("{}@*", args.place)).await?;
     }
+    let unreadable = name_unreadable(&entries, status);
+    cursors.retain(|cursor| !unreadable.contains(&cursor.key.channel));
+    let channels: BTreeMap<String, LogInfo> =
+        entries.into_iter().flatten().map(|info| (info.name.to_string(), info)).collect();
     let channel = |cursor: &CursorInfo| channels.get(cursor.key.channel.as_str());
     let lines = if args.json {
         cursors.iter().map(|cursor| json(cursor, channel(cursor)).to_string()).collect()
     } else {
         cursor_table(&cursors, channel)
     };
-    print(&lines)
+    unless_left_out(print(&lines)?, &unreadable)
+}
+
+/// A channel in a list, or the reason why it cannot be opened.
+type Entry = Result<LogInfo, Error>;
+
+fn name_of(entry: &Entry) -> Option<&ChannelName> {
+    entry.as_ref().map_or_else(Error::channel, |info| Some(&info.name))
+}
+
+/// Warns of the channels that cannot be opened, and returns them.
+fn name_unreadable(entries: &[Entry], status: Status) -> BTreeSet<ChannelName> {
+    let errors = entries.iter().filter_map(|entry| entry.as_ref().err());
+    errors.inspect(|error| status.warn(error)).filter_map(Error::channel).cloned().collect()
+}
+
+fn unless_left_out(exit: Exit, unreadable: &BTreeSet<ChannelName>) -> Result<Exit> {
+    if !unreadable.is_empty() {
+        bail!("this has left out {} that cannot be opened", counted(unreadable.len() as u64, "channel"));
+    }
+    Ok(exit)
 }
 
 /// The cursors of all channels that match a pattern.
@@ -84,18 +111,20 @@ async fn start(home: &args::Home, place: &str) -> Result<Node> {
 }
 
 /// The channels whose cursor a command is about: the one that it names, or else its partitions or the channels that match a pattern.
-/// Of these, only channels that have the cursor count, unless it is to be created.
-async fn channels(node: &Node, of: &args::CursorOf, create: bool) -> Result<Vec<Target>> {
+/// Of these, only channels that have the cursor count, unless it is to be created. If there may be several, it also returns the entries of
+/// those that exist.
+async fn channels(node: &Node, of: &args::CursorOf, create: bool) -> Result<(Vec<Target>, Vec<Entry>)> {
     let mut pattern = of.target.clone();
     if !Pattern::is_meant(&pattern) {
         let target: Target = of.target.parse()?;
         match node.info(&of.target).await {
             Err(error) if has_partitions(&error, &target) => pattern.push_str("@*"),
-            _ => return Ok(vec![target]),
+            _ => return Ok((vec![target], Vec::new())),
         }
     }
-    let names: Vec<ChannelName> = match create {
-        true => node.channels(&pattern).await?.into_iter().map(|info| info.name).collect(),
+    let mut entries = node.channel_entries(&pattern).await?;
+    let names: BTreeSet<ChannelName> = match create {
+        true => entries.iter().filter_map(name_of).cloned().collect(),
         false => {
             let cursors = matching(node, &pattern).await?.into_iter().map(|cursor| cursor.key);
             cursors.filter(|key| key.cursor.as_str() == of.cursor).map(|key| key.channel).collect()
@@ -108,20 +137,23 @@ async fn channels(node: &Node, of: &args::CursorOf, create: bool) -> Result<Vec<
         bail!("no channel that matches {pattern} has a cursor {}", of.cursor);
     }
     let remote = parse_pattern(&pattern)?.0;
-    Ok(names.into_iter().map(|name| Target { remote: remote.clone(), name }).collect())
+    entries.retain(|entry| name_of(entry).is_some_and(|name| names.contains(name)));
+    Ok((names.into_iter().map(|name| Target { remote: remote.clone(), name }).collect(), entries))
 }
 
-async fn show(args: args::CursorShow) -> Result<Exit> {
+async fn show(args: args::CursorShow, status: Status) -> Result<Exit> {
     let node = start(&args.of.home, &args.of.target).await?;
     let mut lines = Vec::new();
-    for target in channels(&node, &args.of, false).await? {
+    let (targets, entries) = channels(&node, &args.of, false).await?;
+    let unreadable = name_unreadable(&entries, status);
+    for target in targets.into_iter().filter(|target| !unreadable.contains(&target.name)) {
         let cursors = node.cursors(target.to_string()).await?;
         let Some(cursor) = cursors.iter().find(|info| info.key.cursor.as_str() == args.of.cursor) else {
             bail!("{target}: there is no cursor {}", args.of.cursor);
         };
         lines.extend(described(&node, &target, cursor, args.json).await?);
     }
-    print(&lines)
+    unless_left_out(print(&lines)?, &unreadable)
 }
 
 async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, status: Status) -> Result<Exit> {
@@ -129,11 +161,10 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
         bail!("choose where to move the cursor with --from, --since or --last");
     };
     let node = start(&of.home, &of.target).await?;
-    let mut targets = channels(&node, &of, create).await?;
+    let (mut targets, entries) = channels(&node, &of, create).await?;
     if targets.len() > 1 && Pattern::is_meant(&of.target) {
         // A cursor may be older than its channel, or outlive it.
-        let existing: BTreeSet<_> =
-            node.channels(&of.target).await?.into_iter().map(|info| info.name).collect();
+        let existing: BTreeSet<_> = entries.iter().filter_map(name_of).collect();
         if targets.iter().any(|target| existing.contains(&target.name)) {
             targets.retain(|target| existing.contains(&target.name));
         }
@@ -146,7 +177,8 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
         );
     }
     let mut lines = Vec::new();
-    for target in &targets {
+    let unreadable = name_unreadable(&entries, status);
+    for target in targets.iter().filter(|target| !unreadable.contains(&target.name)) {
         let cursor = match move_to(&node, target, &of.cursor, start_at, create).await {
             Err(error) if create && error.kind() == ErrorKind::NoChannel => {
                 bail!(
@@ -162,7 +194,7 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
             }
         }
     }
-    if json { print(&lines) } else { Ok(Exit::Done) }
+    unless_left_out(if json { print(&lines)? } else { Exit::Done }, &unreadable)
 }
 
 async fn move_to(
@@ -171,7 +203,7 @@ async fn move_to(
     cursor: &str,
     start: Start,
     create: bool,
-) -> Result<CursorInfo, netchan::Error> {
+) -> Result<CursorInfo, Error> {
     let moved = node.set_cursor(target.to_string(), cursor, start, create).await;
     match (moved, start) {
         // The node has checked the position, but takes it for a receiver's commit, which moves no group.
@@ -184,7 +216,8 @@ async fn move_to(
 
 async fn rm(of: args::CursorOf, status: Status) -> Result<Exit> {
     let node = start(&of.home, &of.target).await?;
-    for target in channels(&node, &of, false).await? {
+    let (targets, _) = channels(&node, &of, false).await?;
+    for target in targets {
         let groups = groups(&node, &target.to_string()).await?;
         let workers = groups
             .iter()

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::{Result, bail};
-use netchan::{LogInfo, Names, Node, Target, parse_names};
+use netchan::{ChannelName, Error, LogInfo, Names, Node, Target, parse_names};
 
 use super::existing;
 use crate::args::Home;
@@ -15,7 +15,7 @@ use crate::terminal::status::Status;
 /// One channel, which may not exist, or those that match a pattern.
 pub(crate) enum Selection {
     One(Target),
-    Matching { pattern: String, channels: Vec<(Target, LogInfo)> },
+    Matching { pattern: String, channels: Vec<(Target, LogInfo)>, unreadable: Vec<(Target, Error)> },
 }
 
 /// Finds the channels that `text` names, and a node that can reach them.
@@ -30,16 +30,19 @@ pub(crate) async fn select(home: &Home, text: &str) -> Result<(Node, Selection)>
     };
     let builder = if remote.is_some() { home.away()? } else { home.here(true)? };
     let node = open_nodes::start(builder).await?;
-    let found = node.channels(text).await?;
+    let found = node.channel_entries(text).await?;
     if found.is_empty() {
         bail!("no channel matches {text}");
     }
-    let channels = found.into_iter().map(|info| {
-        let target = Target { remote: remote.clone(), name: info.name.clone() };
-        (target, info)
-    });
-    let channels = channels.collect();
-    Ok((node, Selection::Matching { pattern: text.to_owned(), channels }))
+    let target = |name: &ChannelName| Target { remote: remote.clone(), name: name.clone() };
+    let (mut channels, mut unreadable) = (Vec::new(), Vec::new());
+    for entry in found {
+        match entry {
+            Ok(info) => channels.push((target(&info.name), info)),
+            Err(error) => unreadable.push((error.channel().map(target).ok_or_else(|| error.clone())?, error)),
+        }
+    }
+    Ok((node, Selection::Matching { pattern: text.to_owned(), channels, unreadable }))
 }
 
 impl Selection {
@@ -54,21 +57,48 @@ impl Selection {
     /// Applies `act` to each channel.
     ///
     /// # Errors
-    /// It failed for one. The others that match a pattern are done all the same, and each error is printed.
+    /// It failed for one, or one cannot be opened. The others that match a pattern are done all the same, and each error is printed.
     pub(crate) async fn for_each(
         &self,
         status: Status,
         act: impl AsyncFn(&Target) -> Result<()>,
     ) -> Result<Exit> {
-        let (pattern, channels) = match self {
+        self.apply(status, act, false).await
+    }
+
+    /// As [`for_each`](Self::for_each), for an action that need not open the channel.
+    pub(crate) async fn for_each_even_unreadable(
+        &self,
+        status: Status,
+        act: impl AsyncFn(&Target) -> Result<()>,
+    ) -> Result<Exit> {
+        self.apply(status, act, true).await
+    }
+
+    async fn apply(
+        &self,
+        status: Status,
+        act: impl AsyncFn(&Target) -> Result<()>,
+        takes_unreadable: bool,
+    ) -> Result<Exit> {
+        let (pattern, channels, unreadable) = match self {
             Selection::One(target) => {
                 act(target).await?;
                 return Ok(Exit::Done);
             }
-            Selection::Matching { pattern, channels } => (pattern, channels),
+            Selection::Matching { pattern, channels, unreadable } => (pattern, channels, unreadable),
         };
+        let mut targets: Vec<_> = channels.iter().map(|(target, _)| target).collect();
         let mut failed = 0;
-        for (target, _) in channels {
+        for (target, error) in unreadable {
+            if takes_unreadable {
+                targets.push(target);
+            } else {
+                failed += 1;
+                status.warn(error);
+            }
+        }
+        for target in targets {
             if let Err(error) = act(target).await {
                 failed += 1;
                 let target = target.to_string();
@@ -78,7 +108,10 @@ impl Selection {
             }
         }
         if failed > 0 {
-            bail!("{failed} of the {} channels that match {pattern} failed", channels.len());
+            bail!(
+                "{failed} of the {} channels that match {pattern} failed",
+                channels.len() + unreadable.len()
+            );
         }
         Ok(Exit::Done)
     }

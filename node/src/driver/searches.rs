@@ -8,7 +8,9 @@ use netchan_proto::ChannelName;
 use netchan_proto::wire::{MemberInfo, Request};
 use netchan_store::ClusterFile;
 
-use crate::client::locate::{Exchange, Facts, Files, Holders, Listing, Peer, Question, Response, Step, Task};
+use crate::client::locate::{
+    Completion, Exchange, Facts, Files, Holders, Listing, Peer, Question, Response, Step, Task,
+};
 use crate::driver::silence::poll_heard;
 use crate::driver::{BoxFuture, Connector, NodeRuntime, Runtime, Timer};
 use crate::error::Error;
@@ -65,6 +67,15 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         };
         let mut holders = Holders::new(remote, channel, None);
         Box::pin(self.search(move |cx| holders.poll(cx)))
+    }
+
+    /// See [`Completion`].
+    pub(crate) async fn complete_members(
+        self: &Arc<Self>,
+        members: Vec<MemberInfo>,
+    ) -> Result<Vec<MemberInfo>, Error> {
+        let mut completion = Completion::new(members, Vec::new());
+        self.search(move |cx| completion.poll(cx)).await
     }
 
     pub(super) fn facts(&self) -> Facts {

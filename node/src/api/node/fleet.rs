@@ -26,7 +26,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Waits until each of these cursors or groups is at the end of this machine's channels that match `pattern`, and then tells the cluster
     /// that this node will not return. Once it stops, [receivers of all nodes](crate::PatternBuilder::all) forget it, and its disk can go.
     ///
-    /// It also waits for every other cursor that these channels have, and until a cursor has read their results and dead jobs. For a cursor
+    /// It also waits for every other cursor that these channels have or whose pattern matches them, and until a cursor has read their results and dead jobs. For a cursor
     /// that reads other channels, or only some of these, write `CURSOR=PATTERN`, as in `"archive=logs/**"`.
     ///
     /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that
@@ -76,6 +76,19 @@ impl<Rt: Runtime> Node<Rt> {
     pub fn retire_gone(&self, node: NodeId) -> Rt::Output<Result<(), Error>> {
         let runtime = Arc::clone(&self.0);
         Rt::try_run(async move { runtime.retire_gone(node).await })
+    }
+
+    /// Adds to a [list of members](Self::list_members) the nodes that only other members know.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unreachable`] if this machine has never reached the cluster that it is to join.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn complete_members(&self, members: Vec<MemberInfo>) -> Rt::Output<Result<Vec<MemberInfo>, Error>> {
+        let runtime = Arc::clone(&self.0);
+        Rt::try_run(async move { runtime.complete_members(members).await })
     }
 
     /// Returns those of the `members` that have not retired, and are not this machine's node.

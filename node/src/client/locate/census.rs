@@ -22,9 +22,8 @@ use netchan_proto::{Holder, Instant, NodeId};
 
 use super::exchange::Call;
 use super::facts::remote_of;
-use super::inquiry::Survey;
 use super::listing::List;
-use super::{ANSWER_TIME, LAN_PATIENCE, Listing, Question, Response, Step, Task};
+use super::{ANSWER_TIME, Completion, LAN_PATIENCE, Listing, Question, Response, Step, Task};
 use crate::client::holders::Listed;
 use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
@@ -59,7 +58,8 @@ pub(crate) struct Census {
     members: Vec<MemberInfo>,
     /// The time at which the notices were last read, and the members that were running then.
     last_reading: Option<(Instant, BTreeSet<NodeId>)>,
-    has_looked: bool,
+    /// Other nodes have added those that the first list lacked.
+    is_complete: bool,
     state: State,
 }
 
@@ -79,7 +79,7 @@ enum State {
     /// That informant is asked, with the reply that is used if it fails too.
     Fallback(NodeId, Listing, List),
     /// The other members complete the first list.
-    Others(Survey<MemberList>),
+    Others(Completion),
     /// The nodes that have notices are looked for, and again if none is found and `may_wait` is set.
     Keepers {
         listing: Listing,
@@ -189,14 +189,13 @@ impl Census {
                         Err(error) => State::Done(Err(error)),
                     }
                 }
-                State::Others(survey) => {
-                    let replies = ready!(cx.limited(REPLY_TIME, |cx| survey.poll(cx)));
-                    self.complete_members(replies);
-                    // The usual nodes have not failed, so they stay the first to ask.
-                    self.informant = None;
-                    self.learn(cx);
-                    self.look_for_notices(cx, known)
-                }
+                State::Others(completion) => match ready!(completion.poll(cx)) {
+                    Ok(members) => {
+                        self.is_complete = true;
+                        self.on_members(members, cx, known)
+                    }
+                    Err(error) => State::Done(Err(error)),
+                },
                 State::Keepers { listing, may_wait } => {
                     let found = ready!(cx.limited(PEER_TIMEOUT, |cx| listing.poll(cx))).unwrap_or_default();
                     let keepers: Vec<_> =
@@ -213,7 +212,7 @@ impl Census {
                 }
                 State::Done(looked) => {
                     let looked = looked.clone();
-                    (self.has_looked, self.state) = (true, State::Pausing(cx.now.plus(INTERVAL)));
+                    self.state = State::Pausing(cx.now.plus(INTERVAL));
                     return Poll::Ready(looked);
                 }
             };
@@ -263,31 +262,11 @@ impl Census {
     fn on_members(&mut self, members: Vec<MemberInfo>, cx: &Step<'_>, known: &Retirements) -> State {
         self.members = members;
         self.learn(cx);
-        let is_remote = |node| self.node(node).is_some_and(|listed| !listed.addresses.is_empty());
-        let is_permanent = |it: &&MemberInfo| it.state == MemberState::Alive && !it.node.is_temporary();
-        let others = self.members.iter().filter(is_permanent).filter(|member| is_remote(member.node));
-        if self.has_looked || others.clone().next().is_none() {
+        if self.is_complete {
             return self.look_for_notices(cx, known);
         }
-        // A member knows only the nodes that it has met, so those that have joined lately do not know one that was down by then.
-        State::Others(Survey::new(others.map(|it| MemberList { node: it.node, listing: self.ask(it.node) })))
-    }
-
-    /// Adds the nodes that only other members know.
-    fn complete_members(&mut self, replies: Vec<(NodeId, List)>) {
-        // Without a node that has replied, the list is from this machine's file, and any member knows better.
-        let mut is_from_file = self.members.iter().all(|it| it.state != MemberState::Replies);
-        let mut members: BTreeMap<_, _> = self.members.drain(..).map(|it| (it.node, it)).collect();
-        for (node, reply) in replies {
-            let Some(listed) = self.on_informant(node, reply) else { continue };
-            for other in listed {
-                if is_from_file || !members.contains_key(&other.node) {
-                    members.insert(other.node, other);
-                }
-            }
-            is_from_file = false;
-        }
-        self.members = members.into_values().collect();
+        // This machine's node has no more to tell at its address.
+        State::Others(Completion::new(self.members.clone(), self.here.into_iter().collect()))
     }
 
     fn learn(&mut self, cx: &Step<'_>) {
@@ -341,21 +320,6 @@ impl Census {
         let running: BTreeSet<NodeId> = running.chain(self.here).collect();
         self.nodes.retain(|node, _| running.contains(node) || !known.has_ended(*node));
         running
-    }
-}
-
-/// Asks one member for the nodes that it knows.
-#[derive(Debug)]
-struct MemberList {
-    node: NodeId,
-    listing: Listing,
-}
-
-impl Task for MemberList {
-    type Output = (NodeId, List);
-
-    fn poll(&mut self, cx: &mut Step<'_>) -> Poll<(NodeId, List)> {
-        self.listing.poll(cx).map(|list| (self.node, list))
     }
 }
 

@@ -48,6 +48,11 @@ impl Files {
         self.members.lines().filter_map(|line| line.split_once(' ')?.1.parse().ok())
     }
 
+    /// The seeds with which this machine's member has run last.
+    pub(super) fn named_seeds(&self) -> impl Iterator<Item = Remote> {
+        self.members.lines().filter_map(|line| line.strip_prefix("seed ")?.parse().ok())
+    }
+
     /// Stands in for a list of the members. Those that a restart would look for count as running, and the other known nodes as failed.
     pub(super) fn remembered_members(&self) -> Vec<MemberInfo> {
         let known = self.members.lines().filter_map(KnownNode::parse);

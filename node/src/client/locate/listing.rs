@@ -219,14 +219,14 @@ impl Task for Canvass {
 
 /// Asks one node for its list, and gives the addresses as this machine reaches them.
 #[derive(Debug)]
-struct ListCall(Call);
+pub(super) struct ListCall(Call);
 
 impl ListCall {
-    fn new(remote: Option<Remote>, channel: Option<&ChannelName>) -> ListCall {
+    pub(super) fn new(remote: Option<Remote>, channel: Option<&ChannelName>) -> ListCall {
         ListCall(Call::new(Question::Members(remote, channel.cloned())))
     }
 
-    fn poll(&mut self, cx: &mut Step<'_>) -> Poll<List> {
+    pub(super) fn poll(&mut self, cx: &mut Step<'_>) -> Poll<List> {
         Poll::Ready(match ready!(self.0.poll(cx))? {
             Response::Members(mut members, Some(replied)) => {
                 members.iter_mut().for_each(|member| see_from_here(member, replied));

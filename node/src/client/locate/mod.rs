@@ -18,6 +18,7 @@
 //! |---|---|
 //! | `exchange`, `facts`, `shared` | how long a question may take, and what is known without asking |
 //! | `listing`, `holders` | who is asked for the members, and when all holders of a name have answered |
+//! | `completion` | who is asked for the nodes that one list lacks |
 //! | `inquiry`, `race` | what a holder is asked, and in which order candidates are tried |
 //! | `search` | when to look again, and when a channel is missing |
 //! | `choice`, `first` | the holder at which a client begins |
@@ -28,6 +29,7 @@
 
 mod census;
 mod choice;
+mod completion;
 mod connect;
 mod exchange;
 mod facts;
@@ -56,6 +58,7 @@ use netchan_proto::{ChannelName, CursorName, LogId, NodeId};
 pub(crate) use self::census::Census;
 use self::choice::Holding;
 use self::choice::Place;
+pub(crate) use self::completion::Completion;
 pub(crate) use self::connect::{Connect, Way};
 pub(crate) use self::exchange::{DIAL_TIME, Exchange, Peer, Question, Reached, Response, Step, Task};
 pub(crate) use self::facts::{Facts, Files};

@@ -5,10 +5,11 @@
 //!   Start --> First --a member--> Asking --it answers--> that member
 //!     ^         |                    |
 //!     |         +--> CheckingHere ---+--> Listing --> Roles --a member has it--> that member
-//!     |                  \--yes--> this machine         |  \--all serve--> this machine creates it
-//!     +--------------- Pausing <--a bucket is vacant----+
+//!     |                  \--yes--> this machine         |  \--all serve--> Completing --> this machine creates it
+//!     +--------------- Pausing <--a bucket is vacant----+                      \--further members run--> Roles
 //! ```
 
+use std::collections::BTreeSet;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use super::exchange::Call;
 use super::first::FirstPlace;
 use super::inquiry::{Asking, Inquiry, Survey};
 use super::search::{Bound, LONGEST_PAUSE};
-use super::{Listing, Locator, Peer, Place, Step, Task};
+use super::{Completion, Listing, Locator, Peer, Place, Step, Task};
 use crate::client::chosen_log::address_taken;
 use crate::error::{Error, ErrorKind};
 
@@ -61,6 +62,8 @@ pub(crate) struct Vacancy {
     failure: Option<Error>,
     /// The members of this round that have not said that they lack the channel.
     unanswered: Vec<MemberInfo>,
+    /// The list of this round, until other nodes have completed it.
+    incomplete: Option<Vec<MemberInfo>>,
     state: State,
 }
 
@@ -73,6 +76,8 @@ enum State {
     CheckingHere(Call),
     Listing(Listing),
     Roles(Survey<RoleInquiry>),
+    /// With the nodes that were listed before.
+    Completing(Completion, BTreeSet<NodeId>),
     Pausing(Instant),
 }
 
@@ -143,8 +148,8 @@ impl Vacancy {
                             Vec::new()
                         }
                     };
-                    let running = self.unanswered.iter().filter(|member| member.state.is_running());
-                    State::Roles(Survey::new(running.map(|member| RoleInquiry::new(member, locator))))
+                    self.incomplete = Some(self.unanswered.clone());
+                    self.ask_roles(locator)
                 }
                 State::Roles(survey) => {
                     let roles: Vec<_> =
@@ -157,15 +162,32 @@ impl Vacancy {
                             Some(found.clone()).filter(|found| found.place() != Place::Here)
                         ));
                     }
-                    if !self.sees_vacancy(&roles) {
+                    if self.sees_vacancy(&roles) {
+                        if cx.now >= until {
+                            return Poll::Ready(Err(self.still_vacant().of(&name)));
+                        }
+                        // A channel that is created now might be a second one beside that in the bucket.
+                        State::Pausing(cx.now.plus(LONGEST_PAUSE))
+                    } else {
                         self.unanswered.retain(|member| !roles.iter().any(|role| role.rules_out(member)));
-                        return Poll::Ready(self.failure.take().map_or(Ok(None), Err));
+                        self.failure.take().map_or(Ok(()), Err)?;
+                        let Some(listed) = self.incomplete.take() else { return Poll::Ready(Ok(None)) };
+                        let known = listed.iter().map(|member| member.node).collect();
+                        let silent = self.unanswered.iter().map(|member| member.node).collect();
+                        State::Completing(Completion::new(listed, silent), known)
                     }
-                    if cx.now >= until {
-                        return Poll::Ready(Err(self.still_vacant().of(&name)));
+                }
+                State::Completing(completion, known) => {
+                    let all = ready!(completion.poll(cx)).map_err(|error| error.of(&name))?;
+                    let further: Vec<_> =
+                        all.iter().filter(|it| !known.contains(&it.node)).cloned().collect();
+                    if !further.iter().any(|member| member.state.is_running()) {
+                        self.unanswered.extend(further);
+                        return Poll::Ready(Ok(None));
                     }
-                    // A channel that is created now might be a second one beside that in the bucket.
-                    State::Pausing(cx.now.plus(LONGEST_PAUSE))
+                    // All are asked again, since a follower counts only beside the owner of its bucket.
+                    self.unanswered = all;
+                    self.ask_roles(locator)
                 }
                 State::Pausing(until) => {
                     ready!(cx.wait_until(*until));
@@ -173,6 +195,11 @@ impl Vacancy {
                 }
             };
         }
+    }
+
+    fn ask_roles(&self, locator: &Locator) -> State {
+        let running = self.unanswered.iter().filter(|member| member.state.is_running());
+        State::Roles(Survey::new(running.map(|member| RoleInquiry::new(member, locator))))
     }
 
     /// Returns true if a member serves no channels while no other one serves its bucket, or if that was so and has not been seen to end.

@@ -43,7 +43,15 @@ pub(super) fn recall(members: &mut Members, now: Instant, dir: &Path, seeds: &[R
     let lines = text.lines().filter_map(|line| line.split_once(' '));
     let is_seed = |(_, address): (_, &str)| address.parse().is_ok_and(|address| seeds.contains(&address));
     // The node was moved to another cluster, and would unite the two.
-    if !seeds.is_empty() && !lines.clone().any(is_seed) {
+    let is_moved = !seeds.is_empty() && !lines.clone().any(is_seed);
+    if is_moved || lines.clone().all(|(kind, _)| kind == "seed") {
+        // Other programs of this machine learn from these lines that it has a cluster, also if no seed ever answers.
+        let only_seeds = seed_lines(seeds);
+        if only_seeds != text
+            && let Err(error) = ClusterFile::Members.write(dir, &only_seeds)
+        {
+            tracing::info!(%error, "cannot save the seeds of this node");
+        }
         return;
     }
     let nodes: Vec<(NodeId, SocketAddr)> =
@@ -53,6 +61,10 @@ pub(super) fn recall(members: &mut Members, now: Instant, dir: &Path, seeds: &[R
     let unnamed =
         nodes.into_iter().rev().map(|(node, address)| KnownNode { node, address, name: String::new() });
     members.add_known(now, unnamed.chain(text.lines().filter_map(KnownNode::parse)));
+}
+
+fn seed_lines(seeds: &[Remote]) -> String {
+    seeds.iter().map(|seed| format!("seed {seed}\n")).collect()
 }
 
 /// Forgets the absent nodes that have retired, until this node leaves. Short-lived hosts would add up otherwise.
@@ -92,10 +104,7 @@ pub(super) async fn remember_members<Rt: Runtime>(
     while let Some(changed) = next_change(&cluster, &saved, sorted).await {
         saved = changed;
         let (nodes, known) = &saved;
-        let mut text = String::new();
-        for seed in &seeds {
-            let _ = writeln!(text, "seed {seed}");
-        }
+        let mut text = seed_lines(&seeds);
         for (node, address) in nodes {
             let _ = writeln!(text, "{node} {address}");
         }

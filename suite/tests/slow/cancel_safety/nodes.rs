@@ -50,6 +50,12 @@ async fn push_and_retire<A: AsyncRuntime>(
         name: String::new(),
         addresses: Vec::new(),
     };
+    // Another node answers at its address, so that list is waited for and adds nothing.
+    let moved =
+        MemberInfo { state: MemberState::Alive, addresses: vec![node.local_addr().unwrap()], ..down.clone() };
+    let completing = A::future(node.complete_members(vec![moved]));
+    let completed = counts.cut("Node::complete_members", DropAfter::random(rng), completing).await;
+    assert!(completed.ready().is_none_or(|members| members.unwrap().len() == 1));
     let looking = A::future(node.still_missing(vec![down]));
     let missing = counts.cut("Node::still_missing", DropAfter::random(rng), looking).await;
     assert!(missing.ready().is_none_or(|missing| missing.unwrap().len() == 1));

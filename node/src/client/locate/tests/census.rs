@@ -53,6 +53,18 @@ fn a_node_that_is_down_is_listed_if_any_member_knows_it() {
     assert_eq!(look(&mut world, &mut census()), Ok("0 1 2 3 4?".into()));
 }
 
+// NC-MEM-078
+#[test]
+fn a_large_cluster_is_listed_by_its_seeds_and_a_few_members() {
+    let mut world = World::member(100);
+    world.facts.seeds = vec![remote(50)];
+    world.nodes.iter_mut().for_each(|node| node.is_new = node.id != id(50));
+    world.nodes[100].state = MemberState::Failed;
+    assert!(look(&mut world, &mut census()).unwrap().ends_with("99 100?"));
+    let lists = world.asked.iter().filter(|it| matches!(it, Question::Members(Some(_), None)));
+    assert_eq!(lists.count(), 9);
+}
+
 #[test]
 fn only_a_guest_goes_on_without_a_node_on_its_machine() {
     let mut world = World::guest(2);

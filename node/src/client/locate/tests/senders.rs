@@ -97,6 +97,42 @@ fn a_sender_asks_the_remembered_members_while_that_of_its_machine_is_not_running
     assert_fails(choose(&mut world), false, "which is down");
 }
 
+// NC-MEM-078
+#[test]
+fn a_sender_on_a_new_member_learns_of_a_node_that_is_down() {
+    let mut world = World::member(2);
+    world.nodes[0].is_new = true;
+    world.nodes[2].mood = Mood::Off;
+    world.nodes[2].state = MemberState::Failed;
+    assert_fails(choose(&mut world), false, "may be on node2");
+}
+
+// NC-MEM-079
+#[test]
+fn a_sender_creates_nothing_before_a_seed_has_answered() {
+    let unjoined = |mood, seeds: &[u8]| {
+        let mut world = World::guest(1);
+        world.files.members = seeds.iter().map(|seed| format!("seed {}\n", remote(*seed))).collect();
+        world.nodes[1].cluster = Some(2);
+        world.nodes[1].mood = mood;
+        world
+    };
+    for mood in [Mood::Down, Mood::Frozen, Mood::Off] {
+        assert_fails(choose(&mut unjoined(mood, &[1])), false, "has not reached its cluster");
+    }
+    assert_eq!(choose(&mut unjoined(Mood::Serves, &[1])), Ok(0));
+    assert_eq!(choose(&mut unjoined(Mood::Serves, &[1]).holding(&[1])), Ok(1));
+
+    // The first node of a cluster may have its own name among its seeds.
+    for (others, is_created) in [(&[][..], true), (&[1], false)] {
+        let mut world = unjoined(Mood::Down, others);
+        world.nodes.push(world.nodes[0].clone());
+        world.nodes[2].state = MemberState::Replies;
+        world.files.members += &format!("seed {}\n", remote(2));
+        assert_eq!(choose(&mut world).is_ok(), is_created);
+    }
+}
+
 #[test]
 fn a_holder_or_a_cluster_that_cannot_be_asked_is_an_error() {
     let mut world = World::member(1).holding(&[1]);
