@@ -58,6 +58,35 @@ fn commands_name_a_channel_that_cannot_be_opened_and_fail() {
     dir.run(&format!("recv {hub}/following/logs/d --from earliest --count 1")).success();
 }
 
+#[test]
+fn a_channel_that_cannot_be_opened_holds_up_no_command_on_others() {
+    let dir = TestDir::new();
+    for name in ["app", "app2", "app3"] {
+        dir.send(name, "record\n");
+    }
+    dir.run("cursor set app* reader --from earliest").success();
+    fs::copy(segment(&dir, "app"), segment(&dir, "app2")).unwrap();
+    assert_eq!(dir.run("cursor ls app --json").success().lines().len(), 1);
+    for command in [
+        "cursor ls --json",
+        "cursor ls app* --json",
+        "cursor show app* reader --json",
+        "cursor reset app* reader --from latest --json",
+        "cursor set app* other --from latest --json",
+        "info app* --json",
+    ] {
+        assert_eq!(assert_fails(dir.run(command), "app2 cannot be opened").lines().len(), 2, "{command}");
+    }
+    assert_fails(dir.run("set app* --keep-records 4242"), "app2 cannot be opened");
+    assert_fails(dir.run("truncate app* --before now --yes"), "app2 cannot be opened");
+    let info = dir.run("info app3 --json").success().text();
+    assert!(info.contains("4242") && info.contains(r#""first":1"#), "{info}");
+    dir.run("cursor rm app* reader").success();
+    assert_fails(dir.run("rm app*"), "deletes 3 channels");
+    dir.run("rm app* --yes").success();
+    assert!(dir.run("ls --json").success().stdout.is_empty());
+}
+
 /// Nodes whose data directories have their names. The token keeps out the nodes of other tests.
 struct Cluster {
     dir: TestDir,
@@ -75,7 +104,11 @@ impl Cluster {
     }
 
     fn run(&self, command: &str) -> Output {
-        self.dir.run_with_stdin(&format!("{command} --data-dir hub {}", self.token), b"job\n")
+        self.run_on("hub", command)
+    }
+
+    fn run_on(&self, name: &str, command: &str) -> Output {
+        self.dir.run_with_stdin(&format!("{command} --data-dir {name} {}", self.token), b"job\n")
     }
 
     /// Waits until the hub has saved that it knows the node, and lists it in this state.
@@ -141,6 +174,68 @@ fn a_call_waits_for_the_member_that_may_have_its_channel() {
     drop(hub);
     assert_eq!(cluster.run("call jobs --timeout 3m").success().lines(), ["job"]);
     assert!(cluster.run("ls --json").success().stdout.is_empty());
+}
+
+// NC-MEM-078
+#[test]
+fn a_new_member_misses_a_node_that_was_down_before_and_that_node_lists_its_own_channels() {
+    let cluster = Cluster::new();
+    let (_hub, seed) = cluster.serve("hub", "");
+    let join = format!("--join {seed}");
+    cluster.dir.run("create jobs --data-dir web1").success();
+    let (web1, _) = cluster.serve("web1", &join);
+    cluster.wait_for("web1", "member");
+    web1.signal("TERM");
+    web1.wait().success();
+    cluster.wait_for("web1", "left");
+    assert_eq!(cluster.run_on("web1", &format!("find j* {join}")).success().lines(), ["jobs"]);
+    assert!(cluster.run_on("web1", &format!("ls --all {join}")).success().text().contains("jobs"));
+
+    let _web2 = cluster.serve("web2", &join);
+    cluster.wait_for("web2", "member");
+    assert_fails(cluster.run_on("web2", "call jobs --timeout 1s"), "may be on web1");
+    assert_fails(cluster.run_on("web2", "ls --all"), "web1");
+    assert!(cluster.run_on("web2", "ls --json").success().stdout.is_empty());
+}
+
+// NC-MEM-079
+#[test]
+fn a_member_that_has_never_reached_its_seeds_is_not_the_whole_cluster() {
+    let cluster = Cluster::new();
+    let seed = netchan_suite::free_address();
+    let _web1 = cluster.serve("web1", &format!("--join {seed}"));
+    for command in ["call jobs --timeout 1s", "ls --all"] {
+        assert_fails(cluster.run_on("web1", command), "has not reached its cluster");
+    }
+    assert!(cluster.run_on("web1", "ls --json").success().stdout.is_empty());
+
+    let own = netchan_suite::free_address().to_string();
+    let _hub =
+        cluster.serve("hub", &format!("--listen {own} --join {}", own.replace("127.0.0.1", "localhost")));
+    cluster.run("ls --all").success();
+    let _caller = cluster.dir.spawn_piped(&format!("call jobs --data-dir hub {}", cluster.token));
+    wait_until("the call to create its channel", || cluster.run("info jobs").status.success().then_some(()));
+}
+
+// NC-HST-022, NC-REM-021
+#[test]
+fn retire_waits_for_a_collector_whose_pattern_matches_a_new_channel() {
+    let dir = TestDir::new();
+    let collect = |cursor: &str| dir.run(&format!("recv logs/** --no-follow --cursor {cursor}")).success();
+    let retire = || dir.run("retire logs/** --cursor archive --wait 0s");
+    dir.send("logs/old", "record\n");
+    for cursor in ["archive", "audit", "unused"] {
+        collect(cursor);
+    }
+    dir.send("logs/new", "record\n");
+    collect("archive");
+    assert_fails(retire(), "with the cursor audit");
+    let _node = dir.serve("");
+    assert_fails(retire(), "with the cursor audit");
+    collect("audit");
+    assert_fails(retire(), "with the cursor unused");
+    dir.run("cursor rm logs/new unused").success();
+    retire().success();
 }
 
 // NC-HST-022

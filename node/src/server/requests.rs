@@ -20,6 +20,7 @@ use super::job_result::JobResult;
 use super::shared::Shared;
 use super::{cursors, lookups, visible};
 use crate::core::cluster::Cluster;
+use crate::core::holds;
 use crate::core::node::NodeCore;
 use crate::error::Error;
 use crate::target::Names;
@@ -173,6 +174,13 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
                 asked.after = store()?.deletions(&of_place, |_| false).after;
             }
             Reply::Deletions(store()?.deletions(&asked, reads))
+        }
+        Request::Cursors(Cursors { channel: Some(name), after }) if name.as_str() == holds::CHANNEL => {
+            store()?;
+            let mut cursors = holds::awaited_cursors(node, after.as_ref(), MAX_CURSORS + 1, reads)?;
+            let more = cursors.len() > MAX_CURSORS;
+            cursors.truncate(MAX_CURSORS);
+            Reply::Cursors(CursorsReply { more, cursors })
         }
         Request::Cursors(asked) => {
             let all = store()?.cursors();

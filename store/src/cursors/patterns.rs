@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netchan_proto::Timestamp;
 use netchan_proto::wire::{CursorKey, DeletionsPlace, PatternCursor};
+use netchan_proto::{CursorName, Pattern, Timestamp};
 
 use super::{CursorError, Cursors};
 use crate::StoreError;
@@ -49,6 +49,14 @@ impl Cursors {
             };
             let room = old.is_none().then(|| make_room(values)).flatten();
             Ok(((), room.into_iter().chain((old.as_ref() != Some(&new)).then(|| new.change())).collect()))
+        })
+    }
+
+    /// The names and patterns of the pattern cursors that hold channels.
+    #[must_use]
+    pub fn holds(&self) -> Vec<(CursorName, Pattern)> {
+        self.state.read(|values| {
+            values.patterns(PREFIX).filter(|it| it.holds).map(|it| (it.cursor, it.pattern)).collect()
         })
     }
 

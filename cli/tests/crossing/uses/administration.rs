@@ -165,14 +165,20 @@ fn retire(world: &mut World) -> Outcome {
     let retire = format!("netchan retire {} --cursor {name}", super::reading::pattern_of(world));
     // The restart makes it forget the collector of an earlier use. The only permanent node of a cluster cannot retire.
     world.must(&format!("down; up; netchan cursor set x {name} --from earliest"))?;
+    // It would also wait for the cursors, results and dead jobs that earlier uses have left. The model has none of them.
+    world.must(&format!(
+        r#"netchan rm 'x*.*' --yes
+           for listed in '' netchan.holds; do
+             netchan cursor ls $listed --json | jq -r 'select(.cursor != "{name}") | .channel + " " + .cursor' |
+               while read -r channel cursor; do netchan cursor rm "$channel" "$cursor" </dev/null; done
+           done; true"#
+    ))?;
     let early = world.shell.run(&format!("{retire} --wait 100ms")).code;
     world.expect(
         "it has retired before its records were read",
-        early == 0 && !world.model.records.is_empty(),
-        false,
+        early == 0,
+        world.model.records.is_empty(),
     )?;
     world.must(&format!("all x --cursor {name} >/dev/null"))?;
-    // Earlier uses may have left cursors that are behind, results or dead jobs.
-    let others = "grep -qE 'no longer needed|results or dead jobs' said";
-    world.must(&format!("retires() {{ {retire} --wait 0s 2>said || {others}; }}; soon retires")).map(drop)
+    world.must(&format!("{retire} --wait 20s")).map(drop)
 }

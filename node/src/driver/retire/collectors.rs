@@ -7,6 +7,7 @@ use netchan_proto::wire::{Cursors, Reply, Request};
 use netchan_proto::{ChannelName, CursorName, LogInfo, Pattern, Position, retirement};
 
 use crate::client::jobs::pool::selection::{Selection, jobs_of};
+use crate::core::holds;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::target::{meant_by, parse_pattern};
@@ -41,7 +42,7 @@ impl Collector {
 /// The cursors of one channel.
 type Positions = BTreeMap<CursorName, Option<Position>>;
 
-/// The cursors of this machine.
+/// The cursors of this machine, with those that a pattern cursor has yet to create.
 #[derive(Default)]
 struct Stored {
     positions: BTreeMap<ChannelName, Positions>,
@@ -88,10 +89,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     async fn stored_cursors(self: &Arc<Self>) -> Result<Stored, Error> {
         let mut stored = Stored::default();
-        for request in [Request::Cursors, Request::Groups] {
-            for page in
-                Arc::clone(self).request(request(Cursors { channel: None, after: None }), None).await?
-            {
+        let of_all = Cursors::default();
+        let awaited = Cursors { channel: Some(ChannelName::new(holds::CHANNEL)?), after: None };
+        // In this order, a cursor that is created meanwhile is in one of the lists, and has its position.
+        for request in [Request::Cursors(awaited), Request::Cursors(of_all.clone()), Request::Groups(of_all)]
+        {
+            for page in Arc::clone(self).request(request, None).await? {
                 match page {
                     Reply::Cursors(page) => {
                         for it in page.cursors {
