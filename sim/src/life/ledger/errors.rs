@@ -164,6 +164,10 @@ impl Ledger {
                     ("excuse: a full channel fills a node's memory", full_channel.1),
                 ])
             }
+            // A copy that has failed while it was idle refuses the next record, however late that comes.
+            ErrorKind::Unreachable if role == Some(Role::Push) && error.to_string().contains("POISONED") => {
+                first_excuse([failed]).or_else(|| self.excuse_unreachable(who))
+            }
             ErrorKind::Unreachable | ErrorKind::Busy => self.excuse_unreachable(who),
             ErrorKind::Closed => {
                 let is_stopping = self.is_stopping(program);
