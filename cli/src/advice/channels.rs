@@ -33,7 +33,8 @@ pub(crate) fn while_waiting(args: &args::Recv, is_local: bool) -> String {
     let levels = leaves_out_deeper_names(target).then(|| {
         format!(". netchan ls lists the names: if they have more levels, '{target}*' matches all levels")
     });
-    elsewhere.into_iter().chain(levels).collect()
+    let down = args.all.then(|| ". A node that is down may have it: netchan members lists them".to_owned());
+    elsewhere.into_iter().chain(levels).chain(down).collect()
 }
 
 /// Advice for a name that is no channel, but the first level of others, or one letter away from one. Its node has `all` these.

@@ -275,7 +275,8 @@ fn the_logs_of_a_retired_host_are_not_read_again_when_its_bucket_is_restored() {
 
     cluster.dir.run(&format!("restore {bucket} --data-dir web2")).success();
     let _restored = cluster.start("web2", "b\n");
-    assert_eq!(cluster.collect().success().lines(), ["b"]);
+    // A restore tells each cursor of a roll-back.
+    assert_eq!(cluster.collect().code(4).lines(), ["b"]);
     let all = wait_until("the next record", || Some(cluster.read("all")).filter(|all| all.contains('b')));
     assert_eq!(all, "a\nb\n");
 }

@@ -53,7 +53,7 @@ fn full_disk(world: &mut World) -> Outcome {
     world.must("on_usual_disk").map(drop)
 }
 
-/// The node has not noticed yet that another program has taken all space. The sender is refused, or says why it waits.
+/// The node has not noticed yet that another program has taken all space. The sender is refused, or says that its record is queued.
 fn sudden_shortage(world: &mut World) -> Outcome {
     let record = [world.draft("pad")];
     world.must(&format!(
@@ -64,6 +64,9 @@ fn sudden_shortage(world: &mut World) -> Outcome {
     let code = world.shell.run("rm small/filler; wait $sender").code;
     match (code, world.shell.read("said")) {
         (0, said) if said.contains("there is space") => world.model.records.extend(record),
+        (1, said) if said.contains("stores the records that it has queued") => {
+            world.model.records.extend(record)
+        }
         (1, said) if said.contains("DISK_FULL") || world.model.is_sealed => {}
         (code, said) => return world.wrong(format_args!("exit code {code}: {said}")),
     }
