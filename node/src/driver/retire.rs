@@ -48,10 +48,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[Collector]) -> Result<(), Error> {
         // In this order, the logs have the last records of a sender that has just ended.
         self.check_senders(pattern, cursors).await?;
+        // A group that is at its end has stored its results and dead jobs, so only a later list is sure to have them.
+        let cursors_now = self.stored_cursors().await?;
         let entries = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
         // Collectors take a log that the notice lacks for deleted, so even a channel outside of the pattern must be readable.
         let logs = entries.into_iter().collect::<Result<Vec<_>, _>>()?;
-        self.check_cursors(&logs, pattern, cursors).await?;
+        cursors_now.check(&logs, pattern, cursors)?;
 
         let seeds = self.named_seeds().await?;
         if seeds.is_empty() && self.is_alone().await? {

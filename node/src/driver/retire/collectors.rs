@@ -44,15 +44,15 @@ type Positions = BTreeMap<CursorName, Option<Position>>;
 
 /// The cursors of this machine, with those that a pattern cursor has yet to create.
 #[derive(Default)]
-struct Stored {
+pub(super) struct Stored {
     positions: BTreeMap<ChannelName, Positions>,
     /// The names of those that are groups of workers.
     groups: BTreeSet<CursorName>,
 }
 
-impl<Rt: Runtime> NodeRuntime<Rt> {
-    pub(super) async fn check_cursors(
-        self: &Arc<Self>,
+impl Stored {
+    pub(super) fn check(
+        self,
         logs: &[LogInfo],
         pattern: &Pattern,
         collectors: &[Collector],
@@ -61,7 +61,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if !logs.is_empty() && !logs.iter().any(|log| is_meant(&log.name)) {
             return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {pattern}")));
         }
-        let Stored { positions, groups } = self.stored_cursors().await?;
+        let Stored { positions, groups } = self;
         let matchers: Vec<_> = collectors.iter().map(|it| (it, meant_by(&it.reads))).collect();
         let is_selected =
             |name: &ChannelName| is_meant(name) || matchers.iter().any(|(_, matches)| matches(name));
@@ -86,8 +86,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
         Ok(())
     }
+}
 
-    async fn stored_cursors(self: &Arc<Self>) -> Result<Stored, Error> {
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    pub(super) async fn stored_cursors(self: &Arc<Self>) -> Result<Stored, Error> {
         let mut stored = Stored::default();
         let of_all = Cursors::default();
         let awaited = Cursors { channel: Some(ChannelName::new(holds::CHANNEL)?), after: None };
