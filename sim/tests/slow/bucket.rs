@@ -8,7 +8,8 @@ use netchan_sim::bucket::{run, run_with_keys};
 #[test]
 fn nothing_acknowledged_is_lost_whatever_happens_to_hosts_and_requests() {
     let mut seen = BTreeSet::new();
-    for seed in 0..30 {
+    // The last one asks for a time before the history.
+    for seed in (0..30).chain([65]) {
         let report = run(seed, false);
         assert_eq!(report.violation, None, "replay with --bucket --seed {seed} --trace");
         seen.extend(report.counts.into_keys());

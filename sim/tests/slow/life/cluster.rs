@@ -8,7 +8,7 @@ use super::Campaign;
 
 /// Without optimisation, encrypting the datagrams of one seed takes seconds. These few have all roles between them.
 pub(super) static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--cluster", [3, 5, 7, 12], outcome));
+    LazyLock::new(|| Campaign::of("--cluster", [0, 3, 5, 7, 13], outcome));
 
 #[test]
 fn handles_find_and_keep_their_logs_while_members_fail() {

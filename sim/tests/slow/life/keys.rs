@@ -8,7 +8,7 @@ use super::Campaign;
 
 /// These few have all crossings between them, and all roles.
 pub(super) static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--keys", [26, 34, 49, 55, 69, 172, 214], outcome));
+    LazyLock::new(|| Campaign::of("--keys", [6, 26, 34, 49, 55, 69, 172, 214], outcome));
 
 #[test]
 fn answers_equal_scans_and_no_value_is_lost_or_comes_back() {
