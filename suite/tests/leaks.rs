@@ -231,6 +231,7 @@ fn receive<A: TestRuntime>(mut receiver: A::Receiver, is_over: &AtomicBool) {
     while !is_over.load(Ordering::Relaxed) {
         match A::recv_for(&mut receiver, Duration::from_millis(1)) {
             None | Some(Ok(Some(_))) => {}
+            Some(Err(error)) if error.kind() == ErrorKind::Closed => return,
             Some(ended) => panic!("{ended:?}"),
         }
     }
