@@ -149,18 +149,23 @@ fn a_member_is_down_until_it_retires_also_after_a_restart() {
     });
 }
 
+/// Lets `web1` join with the channel `jobs`, and leave again.
+fn stop_the_member_with_jobs(cluster: &Cluster, join: &str) {
+    cluster.dir.run("create jobs --data-dir web1").success();
+    let (web1, _) = cluster.serve("web1", join);
+    cluster.wait_for("web1", "member");
+    web1.signal("TERM");
+    web1.wait().success();
+    cluster.wait_for("web1", "left");
+}
+
 // NC-MEM-077
 #[test]
 fn a_call_waits_for_the_member_that_may_have_its_channel() {
     let cluster = Cluster::new();
     let (hub, seed) = cluster.serve("hub", "");
     let join = format!("--join {seed}");
-    cluster.dir.run("create jobs --data-dir web1").success();
-    let (web1, _) = cluster.serve("web1", &join);
-    cluster.wait_for("web1", "member");
-    web1.signal("TERM");
-    web1.wait().success();
-    cluster.wait_for("web1", "left");
+    stop_the_member_with_jobs(&cluster, &join);
     assert_fails(cluster.run("call jobs --timeout 1s"), "may be on web1");
 
     let (_web1, address) = cluster.serve("web1", &join);
@@ -182,12 +187,7 @@ fn a_new_member_misses_a_node_that_was_down_before_and_that_node_lists_its_own_c
     let cluster = Cluster::new();
     let (_hub, seed) = cluster.serve("hub", "");
     let join = format!("--join {seed}");
-    cluster.dir.run("create jobs --data-dir web1").success();
-    let (web1, _) = cluster.serve("web1", &join);
-    cluster.wait_for("web1", "member");
-    web1.signal("TERM");
-    web1.wait().success();
-    cluster.wait_for("web1", "left");
+    stop_the_member_with_jobs(&cluster, &join);
     assert_eq!(cluster.run_on("web1", &format!("find j* {join}")).success().lines(), ["jobs"]);
     assert!(cluster.run_on("web1", &format!("ls --all {join}")).success().text().contains("jobs"));
 

@@ -2,7 +2,7 @@
 
 use super::{Error, ErrorKind};
 
-/// What a shutdown left unfinished at its deadline.
+/// The work that a shutdown left unfinished at its deadline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {

@@ -6,7 +6,7 @@ use serde::ser::{self, Serialize};
 
 use super::CodecError;
 
-/// What a walk has found.
+/// The findings of a walk.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Survey {
     /// A hash of the value's fields and variants, and of the types in them (NC-VAL-030).

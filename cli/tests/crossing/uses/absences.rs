@@ -64,7 +64,8 @@ fn absent(world: &mut World) -> Outcome {
 }
 
 fn cover_absent(world: &mut World, member: &str) -> Outcome {
-    let (causes, dir) = (["home"], world.fresh("collector"));
+    let causes = ["home"];
+    let dir = world.fresh("collector");
     let options = format!("--all --join $FAR --data-dir {dir}");
     is_whole_or_named(world, &format!("all x {options}"), ":", &causes)?;
     let collect = format!("netchan copy x y {options} --wait 1s");
