@@ -229,6 +229,12 @@ pub const HOLD_BYTES: usize = 64 << 10;
 /// send one.
 pub const LARGE_TIME: Duration = Duration::from_secs(30);
 
+/// Time that a caller has to confirm a result, which is stored otherwise.
+pub const CONFIRM_TIME: Duration = Duration::from_secs(1);
+
+/// Bytes of one worker's results that wait for their callers to confirm them.
+pub const MAX_UNCONFIRMED_RESULTS: usize = 32 << 20;
+
 /// Time that a worker has to come back after its connection was lost, and keep its jobs.
 pub const RETURN_TIME: Duration = Duration::from_secs(1);
 /// The longest time for which a worker by key runs its jobs without contact to its node.

@@ -1,3 +1,3 @@
 # After a lost connection the node looks for calls only after the end of the channel, and stores them again.
 # in node/src/client
-s/call.from.map_or(next, |from| from.min(next))/next/
+s/(first, from.min(next))/(first, from.max(next))/

@@ -1,9 +1,10 @@
 //! `netchan call`: sends jobs to workers, and prints their results in the order of the jobs.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::io::{self, Write};
 use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -13,7 +14,6 @@ use netchan_formats::Split;
 use netchan_proto::limits::MAX_PAYLOAD;
 use netchan_store::ClusterFile;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args;
@@ -174,7 +174,7 @@ fn read(
     Ok(jobs?)
 }
 
-type Waiting = JoinHandle<Result<Record, Error>>;
+type Waiting = Pin<Box<dyn Future<Output = Result<Record, Error>> + Send>>;
 
 /// Jobs whose results were not printed yet.
 struct Calls<'a> {
@@ -197,7 +197,7 @@ impl Calls<'_> {
             tokio::select! {
                 biased;
                 (number, result) = next(&mut self.open), if !self.open.is_empty() => {
-                    if !self.print(number, result?)? {
+                    if !self.print(number, result)? {
                         return Ok(self.exit);
                     }
                 }
@@ -227,12 +227,17 @@ impl Calls<'_> {
         Ok(self.exit)
     }
 
+    /// Sends a job. Its result is taken only when it can be printed, so the node stores those that a stop or a kill leaves unprinted.
     fn call(&self, job: Bytes) -> Waiting {
         let mut call = self.sender.call(NewRecord::new(job)).group(self.args.group.as_str());
         if let Some(time) = self.args.timeout {
             call = call.timeout(time);
         }
-        tokio::spawn(if self.args.in_memory { call.in_memory() } else { call })
+        let mut call = Box::pin(if self.args.in_memory { call.in_memory() } else { call });
+        match call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => Box::pin(ready(result)),
+            Poll::Pending => call,
+        }
     }
 
     /// Prints the result of the job `number`. `false`: nobody reads stdout any more.
@@ -260,14 +265,14 @@ impl Calls<'_> {
 }
 
 /// The result of the first open job. Cancel safe.
-async fn next(open: &mut VecDeque<(u64, Waiting)>) -> (u64, Result<Result<Record, Error>>) {
+async fn next(open: &mut VecDeque<(u64, Waiting)>) -> (u64, Result<Record, Error>) {
     let result = poll_fn(|cx| match open.front_mut() {
-        Some((_, waiting)) => Pin::new(waiting).poll(cx),
-        None => std::task::Poll::Pending,
+        Some((_, waiting)) => waiting.as_mut().poll(cx),
+        None => Poll::Pending,
     });
     let result = result.await;
     let number = open.pop_front().map_or(0, |(number, _)| number);
-    (number, result.map_err(Into::into))
+    (number, result)
 }
 
 /// Ready when there is a worker, or with `true` when there was none for a while.

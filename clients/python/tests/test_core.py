@@ -270,3 +270,19 @@ def test_a_damaged_body_with_a_valid_checksum_is_refused_or_complete():
         except netchan.ProtocolError:
             refused += 1
     assert 0 < refused < 3000
+
+
+def test_a_caller_confirms_only_the_results_that_its_program_has():
+    """NC-WRK-121"""
+    node = Scripted(session := CallerSession("a", 42))
+    node.opened(credit=MIB)
+    calls = [session.call(b""), session.call(b"")]
+    node.say(Kind.WORKERS)
+    node.messages()
+    node.say(Kind.ANSWER, 1)
+    node.say(Kind.ANSWER, 2)
+    assert node.messages() == []
+    session.end(calls[0], has_result=True)
+    session.end(calls[1], has_result=False)
+    session.close()
+    assert node.messages() == [(Kind.CANCEL, 1, 1), (Kind.CANCEL, 2, 0)]

@@ -7,23 +7,27 @@ mod call_memory;
 mod callers;
 mod delays;
 mod lists;
+mod receipts;
 mod registry;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use netchan_proto::batch::known_headers::CALL;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Answer, Assigned, Dead, Group, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::{Assign, CursorKey};
-use netchan_proto::{Instant, Offset, Record, RecordRef, Timestamp};
+use netchan_proto::{AsRecord, Instant, NewRecord, Offset, Record, RecordRef, Timestamp};
 use netchan_store::{AppendError, ChannelUse, CursorError, Cursors, GroupState, Log, Store};
 
 pub(crate) use self::call_memory::{CallMemory, CallMemoryShare};
 use self::callers::{Callers, GONE};
 pub(crate) use self::callers::{Replies, size_of};
+pub(crate) use self::receipts::Receipt;
 pub(crate) use self::registry::Groups;
 use crate::core::job_records::JobRecords;
 use crate::sync::Mutex;
@@ -257,13 +261,15 @@ impl JobGroup {
     /// Why it cannot be stored. Nothing was done.
     pub(crate) fn call(&self, caller: u64, record: Record, is_stored: bool) -> Result<(), AppendError> {
         let number = record.offset.0;
+        let headers = is_stored.then(|| stored_headers(&record));
         self.change(|state| {
             if is_stored && state.callers.is_superseded(caller, &record) {
                 return Ok(());
             }
-            if is_stored {
+            if let Some(headers) = &headers {
+                let job = RecordRef { headers: headers.as_record().headers, ..record.as_ref() };
                 // Under the lock: no worker can answer before the caller is known.
-                let offset = self.log.append(&record.as_ref())?;
+                let offset = self.log.append(&job)?;
                 state.callers.wait(caller, number, offset.0, None);
             } else {
                 let job = state.group.call(record.key().map(|key| key_hash(key)));
@@ -294,6 +300,16 @@ impl JobGroup {
             let job = state.callers.cancel(caller, number);
             job.inspect(|job| state.group.cancel(*job)).is_some()
         })
+    }
+
+    /// A caller has the result of its job `number`.
+    pub(crate) fn confirm(&self, caller: u64, number: u64) {
+        lock(&self.state).callers.confirm(caller, number);
+    }
+
+    /// Returns true if a caller wants the result of one of these stored jobs.
+    pub(crate) fn is_called(&self, jobs: Range<u64>) -> bool {
+        lock(&self.state).callers.wants(jobs)
     }
 
     /// Encodes the calls that `worker` gets next, which are not stored.
@@ -378,7 +394,7 @@ impl JobGroup {
         });
     }
 
-    /// A worker's result of this attempt is stored, and its job done. `false` if it comes too late.
+    /// A worker's result of this attempt is stored or confirmed, and its job done. `false` if it comes too late.
     pub(crate) fn stored(&self, worker: WorkerId, attempt: u32, result: Record, now: Instant) -> bool {
         self.change(|state| {
             if !state.group.stored(worker, result.offset.0, attempt, now) {
@@ -390,13 +406,24 @@ impl JobGroup {
         })
     }
 
-    /// Gives a worker's result to the caller that waits for it. Returns it and its attempt if it is to be stored instead.
-    pub(crate) fn deliver(&self, worker: WorkerId, result: Record) -> Option<(u32, Record)> {
+    /// Gives a worker's result to the caller that waits for it. Returns its attempt, and the caller's receipt if one is to be
+    /// awaited. `None` if the result needs no home: its job is in memory, or it comes too late.
+    pub(crate) fn deliver(
+        &self,
+        worker: WorkerId,
+        result: &Record,
+        now: Instant,
+    ) -> Option<(u32, Option<Receipt>)> {
+        let number = result.offset.0;
         let mut state = lock(&self.state);
-        let is_held = state.group.holds(worker, result.offset.0); // else it is too late
-        let left = if is_held { state.callers.deliver(result) } else { None };
-        let left = left.filter(|result| result.offset.0 < UNSTORED)?;
-        Some((state.group.answered(worker, left.offset.0)?, left))
+        if number < UNSTORED {
+            let attempt = state.group.answered(worker, number, now)?;
+            return Some((attempt, state.callers.deliver_with_receipt(result.clone())));
+        }
+        if state.group.holds(worker, number) {
+            state.callers.deliver(result.clone());
+        }
+        None
     }
 
     /// The record of a job is gone: nobody can work on it.
@@ -572,6 +599,15 @@ impl JobGroup {
         wakers.into_iter().for_each(Waker::wake);
         saved
     }
+}
+
+/// The headers with which a call is stored. Readers of the channel could take its result if they saw the caller's random number.
+fn stored_headers(call: &Record) -> NewRecord {
+    let mut id = call.headers().call();
+    call.headers().fold(NewRecord::default(), |stored, (name, value)| match id.take_if(|_| name == CALL) {
+        Some(id) => stored.header(CALL, id.concealed()),
+        None => stored.header(name, value),
+    })
 }
 
 impl State {

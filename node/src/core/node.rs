@@ -335,7 +335,7 @@ impl NodeCore {
         self.0.random.next()
     }
 
-    /// A new random number, for what has to differ but need not be secret, such as a back-off.
+    /// A new random number, such as that of a caller or for a back-off.
     #[must_use]
     pub fn seed(&self) -> u64 {
         let [a, b, c, d, e, f, g, h, ..] = self.nonce();

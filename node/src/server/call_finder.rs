@@ -1,18 +1,19 @@
 //! Finds the jobs that a caller had sent before it lost its connection, and what has become of them.
 //!
-//! A job has the caller's number in its header `call`, and a result that of its job. So the logs say all that has to survive the
-//! node. Blocks.
+//! A job has a hash of the caller's number in its header `call`. Its result has that header too, and the job's offset. So the logs
+//! say all that has to survive the node. Blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use netchan_proto::batch::known_headers::{CALL, CallId};
 use netchan_proto::wire::{ErrorFrame, Start};
-use netchan_proto::{Offset, Record, Timestamp};
+use netchan_proto::{AsRecord, NewRecord, Offset, Record, RecordRef, Timestamp};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
-use super::outcomes::{DEAD, RESULTS, job_of, name_beside};
+use super::outcomes::{DEAD, RESULTS, job_of, labels, name_beside};
 use crate::core::groups::{JobGroup, size_of};
 use crate::core::job_records::LogPart;
 use crate::core::job_records::REASON;
@@ -23,8 +24,20 @@ const SLACK: Duration = Duration::from_secs(60);
 /// Jobs that are remembered besides those that the caller asks for, so that the log need not be read again when it asks for more.
 const MAX_OTHERS: usize = 4096;
 
+const NO_RESULT: &str = "the job is finished, and has no stored result: it had none, or that was deleted, or the group's cursor was moved past the job";
+
 /// Bytes of results at which a search stops, until they are sent.
 const MAX_FOUND: usize = 256 << 10;
+
+/// A call that an earlier stream may have sent.
+#[derive(Clone, Debug)]
+pub(super) struct CallAgain {
+    pub(super) id: CallId,
+    /// Its job is at this offset or later.
+    pub(super) from: Offset,
+    pub(super) age: Duration,
+    pub(super) record: Record,
+}
 
 /// The jobs of one caller from an offset on, and what has become of them.
 #[derive(Debug)]
@@ -55,7 +68,8 @@ impl CallerJobs {
     }
 
     fn add(&mut self, asked: &BTreeSet<u64>, number: u64, at: Offset) {
-        if number < self.known.start {
+        // A later job with the same header is a copy.
+        if number < self.known.start || self.offsets.contains_key(&number) {
             return;
         }
         let is_other = !asked.contains(&number);
@@ -93,25 +107,25 @@ pub(super) struct FoundCalls {
     pub(super) finder: Box<CallFinder>,
     pub(super) found: Vec<Found>,
     /// Calls to be found later, when the results of the others are sent.
-    pub(super) left: Vec<(Offset, Record)>,
+    pub(super) left: Vec<CallAgain>,
 }
 
 /// The records of `NAME.results` or `NAME.dead` about the caller's jobs, by job.
 #[derive(Debug)]
 struct Outcomes {
     kind: &'static str,
-    since: Timestamp,
+    start: Start,
     /// Up to where it was read; `None` before that.
     next: Option<Offset>,
     jobs: BTreeMap<u64, Offset>,
 }
 
 impl CallFinder {
-    /// Finds the jobs from `from` on that the caller with the random number `caller` has sent, at least those with the numbers `asked`.
+    /// Finds the jobs that the caller has sent from its call `first` on, at least those with the numbers `asked`.
     pub(super) fn new(
+        node: &NodeCore,
         group: &JobGroup,
-        caller: u64,
-        from: Offset,
+        first: &CallAgain,
         asked: &BTreeSet<u64>,
     ) -> Result<CallFinder, ErrorFrame> {
         let log = group.log();
@@ -120,22 +134,31 @@ impl CallFinder {
             Ok(_) | Err(LogError::Sealed { .. }) => {}
             Err(error) => return Err(error_frame(error)),
         }
+        let (caller, from) = (first.id.caller, first.from);
         let (mut jobs, mut since) = (CallerJobs::new(asked), Timestamp(i64::MAX));
-        read_all(log, from, |record| {
-            if let Some(call) = record.headers().call().filter(|call| call.caller == caller) {
-                jobs.add(asked, call.number, record.offset);
+        let mut see = |record: &Record, job: Option<Offset>| {
+            if let Some((job, number)) = job.zip(call_number(caller, record)) {
+                jobs.add(asked, number, job);
                 since = since.min(record.timestamp);
             }
-        })
-        .map_err(error_frame)?;
-        let since = since.plus_nanos(-i64::try_from(SLACK.as_nanos()).unwrap_or(0));
-        let outcomes = |kind| Outcomes { kind, since, next: None, jobs: BTreeMap::new() };
+        };
+        read_all(log, from, |job| see(job, Some(job.offset))).map_err(error_frame)?;
+        // A queue removes finished jobs, of which only their outcomes tell then.
+        if from < log.first() {
+            let sent = before(node.clock(), first.age + SLACK);
+            for kind in [RESULTS, DEAD] {
+                let Some(outcomes) = open_outcomes(node, group, kind)? else { continue };
+                let start = outcomes.resolve(&Start::Time(sent)).map_err(error_frame)?.start;
+                read_all(&outcomes, start, |it| see(it, job_of(group, it))).map_err(error_frame)?;
+            }
+        }
+        let outcomes = |kind| Outcomes::new(kind, Start::Time(before(since, SLACK)));
         Ok(CallFinder { caller, from, jobs, results: outcomes(RESULTS), dead: outcomes(DEAD) })
     }
 
     /// Whether [`new`](Self::new) would find no more of these.
-    pub(super) fn has_all(&self, caller: u64, from: Offset, asked: &BTreeSet<u64>) -> bool {
-        self.caller == caller && self.from <= from && self.jobs.has_all(asked)
+    pub(super) fn has_all(&self, first: &CallAgain, asked: &BTreeSet<u64>) -> bool {
+        self.caller == first.id.caller && self.from <= first.from && self.jobs.has_all(asked)
     }
 
     /// What has become of the calls of `caller`, which is a stream of the one whose jobs were found. Stops when the results need much
@@ -145,11 +168,11 @@ impl CallFinder {
         node: &NodeCore,
         group: &JobGroup,
         caller: u64,
-        calls: Vec<(Offset, Record)>,
+        calls: Vec<CallAgain>,
     ) -> Result<FoundCalls, ErrorFrame> {
         let (mut found, mut bytes, mut calls) = (Vec::new(), 0, calls.into_iter());
         while bytes < MAX_FOUND
-            && let Some((_, call)) = calls.next()
+            && let Some(call) = calls.next()
         {
             let next = self.find(node, group, caller, call)?;
             if let Found::Result(result) = &next {
@@ -165,30 +188,75 @@ impl CallFinder {
         node: &NodeCore,
         group: &JobGroup,
         caller: u64,
-        call: Record,
+        CallAgain { id, record: call, .. }: CallAgain,
     ) -> Result<Found, ErrorFrame> {
         let number = call.offset.0;
-        let id = call.headers().call();
-        let Some(job) = id.and_then(|id| self.jobs.offsets.get(&id.number)).copied() else {
+        let Some(job) = self.jobs.offsets.get(&id.number).copied() else {
             return Ok(Found::Nothing(call));
         };
         if group.wait_for(caller, &call, job) {
             return Ok(Found::Waiting);
         }
-        if let Some(mut result) = self.results.find(node, group, job, &self.jobs.all)? {
-            result.offset = Offset(number);
-            return Ok(Found::Result(result));
+        if let Some(found) = self.outcome(node, group, job, number)? {
+            return Ok(found);
         }
-        if let Some(dead) = self.dead.find(node, group, job, &self.jobs.all)? {
-            let reason = dead.headers().get(REASON).map(String::from_utf8_lossy);
-            return Ok(Found::Refused(number, reason.unwrap_or_default().into_owned()));
+        // A clock that was set back gives an outcome an earlier time than its job.
+        if self.results.start != Start::Earliest {
+            self.results = Outcomes::new(RESULTS, Start::Earliest);
+            self.dead = Outcomes::new(DEAD, Start::Earliest);
         }
-        let text = "the job is done, and its result is not stored: it had none, or was lost with the connection. Or the group's cursor was moved past the job";
-        Ok(Found::Refused(number, text.to_owned()))
+        let found = self.outcome(node, group, job, number)?;
+        Ok(found.unwrap_or_else(|| Found::Refused(number, NO_RESULT.to_owned())))
+    }
+
+    fn outcome(
+        &mut self,
+        node: &NodeCore,
+        group: &JobGroup,
+        job: Offset,
+        number: u64,
+    ) -> Result<Option<Found>, ErrorFrame> {
+        if let Some(result) = self.results.find(node, group, job, &self.jobs.all)? {
+            return Ok(Some(Found::Result(answer(&result, labels(group, job).len(), number))));
+        }
+        let Some(dead) = self.dead.find(node, group, job, &self.jobs.all)? else { return Ok(None) };
+        let reason = dead.headers().get(REASON).map(String::from_utf8_lossy);
+        Ok(Some(Found::Refused(number, reason.unwrap_or_default().into_owned())))
     }
 }
 
+/// The number of the call that a record belongs to, if the caller with this random number has made it.
+fn call_number(caller: u64, record: &Record) -> Option<u64> {
+    let id = CallId { caller, number: record.headers().call()?.number };
+    let stored = record.headers().get(CALL)?;
+    // Logs of 0.1.2 and before have the header as it was sent.
+    (stored == id.concealed().as_bytes() || stored == id.to_string().as_bytes()).then_some(id.number)
+}
+
+/// A stored result as its worker has sent it, for the call `number`. It begins with so many labels, and then with that of its call.
+fn answer(result: &Record, labels: usize, number: u64) -> Record {
+    let mut headers = result.headers().skip(labels).peekable();
+    headers.next_if(|(name, _)| *name == CALL);
+    let own = headers.fold(NewRecord::default(), |own, (name, value)| own.header(name, value));
+    let answer = RecordRef { headers: own.as_record().headers, ..result.as_ref() };
+    Record::copied(Offset(number), result.timestamp, &answer)
+}
+
+fn before(time: Timestamp, by: Duration) -> Timestamp {
+    time.plus_nanos(-i64::try_from(by.as_nanos()).unwrap_or(0))
+}
+
+fn open_outcomes(node: &NodeCore, group: &JobGroup, kind: &str) -> Result<Option<Log>, ErrorFrame> {
+    let Some(store) = node.store() else { return Ok(None) };
+    let name = name_beside(group.log(), kind).map_err(error_frame)?;
+    store.open_existing(&name).map_err(error_frame)
+}
+
 impl Outcomes {
+    fn new(kind: &'static str, start: Start) -> Outcomes {
+        Outcomes { kind, start, next: None, jobs: BTreeMap::new() }
+    }
+
     /// The record about `job`. Remembers those about `jobs`, which may be looked for next.
     fn find(
         &mut self,
@@ -197,13 +265,11 @@ impl Outcomes {
         job: Offset,
         jobs: &BTreeSet<Offset>,
     ) -> Result<Option<Record>, ErrorFrame> {
-        let Some(store) = node.store() else { return Ok(None) };
-        let name = name_beside(group.log(), self.kind).map_err(error_frame)?;
-        let Some(log) = store.open_existing(&name).map_err(error_frame)? else { return Ok(None) };
+        let Some(log) = open_outcomes(node, group, self.kind)? else { return Ok(None) };
         if !self.jobs.contains_key(&job.0) {
             let from = match self.next {
                 Some(next) => next,
-                None => log.resolve(&Start::Time(self.since)).map_err(error_frame)?.start,
+                None => log.resolve(&self.start).map_err(error_frame)?.start,
             };
             let next = read_all(&log, from, |record| {
                 if let Some(job) = job_of(group, record).filter(|job| jobs.contains(job)) {

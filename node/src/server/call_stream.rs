@@ -9,10 +9,10 @@ use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::{MAX_OPEN_CALLS, SMALL_WINDOW};
 use netchan_proto::wire::{Call, CursorKey, ErrorFrame, ReaderKind, StreamId};
-use netchan_proto::{ErrorCode, Offset, Permissions, Record};
+use netchan_proto::{ErrorCode, Permissions, Record};
 use netchan_store::AppendError;
 
-use super::call_finder::{CallFinder, Found, FoundCalls};
+use super::call_finder::{CallAgain, CallFinder, Found, FoundCalls};
 use super::deletion;
 use super::job_result::JobResult;
 use super::shared::{Shared, Step};
@@ -39,7 +39,7 @@ pub(super) struct CallStream {
     /// Calls to be stored: those for which the log had no room, or that an earlier stream had not sent.
     postponed: VecDeque<Record>,
     /// Calls that an earlier stream may have sent, to be found at these offsets or later.
-    again: Vec<(Offset, Record)>,
+    again: Vec<CallAgain>,
     /// What came after them, and waits, so that jobs are stored in the order in which they were sent.
     next: Option<JobMessage>,
     search: Search,
@@ -111,8 +111,13 @@ impl Drop for Calling {
 
 impl Drop for CallStream {
     fn drop(&mut self) {
-        if let Some(calling) = &self.calling {
-            deletion::forget(calling.group.log(), &self.waker);
+        let Some(calling) = &self.calling else { return };
+        deletion::forget(calling.group.log(), &self.waker);
+        // A caller that ends confirms its last result right before it closes.
+        while let Ok(Some(message)) = self.flow.next_message() {
+            if let JobMessage::Taken(number) = message {
+                calling.group.confirm(calling.id, number);
+            }
         }
     }
 }
@@ -148,7 +153,7 @@ impl CallStream {
     }
 
     pub(super) fn held(&self) -> usize {
-        let again = self.again.iter().map(|(_, record)| record);
+        let again = self.again.iter().map(|call| &call.record);
         self.flow.held() + self.postponed.iter().chain(again).map(size_of).sum::<usize>()
     }
 
@@ -221,18 +226,17 @@ impl CallStream {
 
     /// Has a job find the calls that an earlier stream may have sent.
     fn search(&mut self, shared: &mut Shared) {
-        let (Some(calling), Some((from, first))) = (&self.calling, self.again.first()) else { return };
-        let caller = first.headers().call().map_or(0, |call| call.caller);
-        let asked = self.again.iter().filter_map(|(_, call)| Some(call.headers().call()?.number)).collect();
-        let (from, id) = (*from, calling.id);
+        let (Some(calling), Some(first)) = (&self.calling, self.again.first().cloned()) else { return };
+        let asked = self.again.iter().map(|call| call.id.number).collect();
+        let id = calling.id;
         let (group, node) = (Arc::clone(&calling.group), shared.node.clone());
         let (again, search) =
             (std::mem::take(&mut self.again), std::mem::replace(&mut self.search, Search::Running));
         shared.jobs.push(self.id(), move || {
             let find = || {
                 let finder = match search {
-                    Search::Idle(finder) if finder.has_all(caller, from, &asked) => finder,
-                    _ => Box::new(CallFinder::new(&group, caller, from, &asked)?),
+                    Search::Idle(finder) if finder.has_all(&first, &asked) => finder,
+                    _ => Box::new(CallFinder::new(&node, &group, &first, &asked)?),
                 };
                 finder.find_all(&node, &group, id, again)
             };
@@ -291,13 +295,13 @@ impl CallStream {
                 self.search = Search::Unneeded; // those from before come first
             }
             match message {
-                JobMessage::CallAgain { from, record } => {
-                    if record.headers().call().is_none() {
+                JobMessage::CallAgain { from, age, record } => {
+                    let Some(id) = record.headers().call() else {
                         let text = "a call is only sent again with the header `call`";
                         return Err(ErrorFrame::new(ErrorCode::PROTOCOL, text));
-                    }
+                    };
                     self.waiting.add(record.offset.0, 0)?;
-                    self.again.push((from, record));
+                    self.again.push(CallAgain { id, from, age, record });
                 }
                 JobMessage::Back { caller, lost } => {
                     if *self.caller.get_or_insert(caller) != caller {
@@ -321,6 +325,7 @@ impl CallStream {
                     // Without a log there is nothing that could fail.
                     let _ = calling.group.call(calling.id, record.detach(), false);
                 }
+                JobMessage::Taken(number) => calling.group.confirm(calling.id, number),
                 JobMessage::Cancel(number) => {
                     // Otherwise its answer is on the way.
                     if calling.group.cancel(calling.id, number) {

@@ -15,6 +15,7 @@
 //! | `publish_streams`, `publish_stream` | which of the streams that publish have a turn; one of them |
 //! | `watch_stream` | a stream that reports which channels exist, and where they end |
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
+//! | `unconfirmed` | the results of a worker that are on their way to callers |
 //! | `work`, `call_finder`, `outcomes` | what workers and callers need from the disk |
 //! | `requests`, `cursors`, `lookups` | handlers of requests with one reply |
 //! | `visible` | lists of what the peer may see |
@@ -52,6 +53,7 @@ mod requests;
 mod run;
 mod served;
 mod shared;
+mod unconfirmed;
 mod visible;
 mod watch_stream;
 mod work;

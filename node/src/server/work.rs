@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use netchan_proto::batch::known_headers::CALL;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Dead, UNSTORED, WorkerId};
 use netchan_proto::partition::key_hash;
@@ -92,8 +93,14 @@ impl WorkOrder {
             return Ok(());
         }
         with_results(node, group, self.results.first().map(|it| &it.result), |results| {
+            let mut part = None;
             for StoredResult { result, .. } in &self.results {
-                let record = with_labels(result, &labels(group, result.offset));
+                let mut labels = labels(group, result.offset);
+                // A caller that comes back finds the result by this, also after the queue has removed the job.
+                let job =
+                    group.records().read(group.log(), result.offset, &mut part).ok().and_then(Result::ok);
+                labels.extend(job.and_then(call_label));
+                let record = with_labels(result, &labels);
                 append(results, &record.as_record()).map_err(|error| match error.code {
                     ErrorCode::SEALED => {
                         let text = format!("{} is sealed: delete it to do the jobs again", results.name());
@@ -167,6 +174,11 @@ impl WorkOrder {
         group.put_back(self.worker, jobs);
         Ok(())
     }
+}
+
+fn call_label(job: &Record) -> Option<(&'static str, String)> {
+    job.headers().call()?;
+    Some((CALL, String::from_utf8_lossy(job.headers().get(CALL)?).into_owned()))
 }
 
 /// Results that can never be sealed stay open. The jobs are done all the same.

@@ -12,12 +12,13 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Answer, Assigned, MessageFlow, RestoredAt, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::limits::SMALL_WINDOW;
 use netchan_proto::wire::{CursorKey, End, ErrorFrame, Opened, ReaderKind, StreamId, Work};
-use netchan_proto::{ErrorCode, Instant, Keys, Offset};
+use netchan_proto::{ErrorCode, Instant, Keys, Offset, Record, Timestamp};
 use netchan_store::{Log, LogError, Store, StoreError, Watermark};
 
 use super::error_frame::error_frame;
 use super::job_result::JobResult;
 use super::shared::{Shared, Step};
+use super::unconfirmed::{Fate, Unconfirmed};
 use super::work::{StoredResult, WorkOrder, Worked};
 use crate::core::groups::{GroupEnd, JobGroup, size_of};
 use crate::core::node::NodeCore;
@@ -108,6 +109,7 @@ struct Working {
     /// Results that are not stored yet.
     results: Vec<StoredResult>,
     result_bytes: usize,
+    unconfirmed: Unconfirmed,
     /// The number of its answers; of those that have taken effect durably; and of those that will have when the current job is done.
     answers: u64,
     settled: u64,
@@ -207,7 +209,8 @@ impl WorkStream {
             State::Working(working) => {
                 let deadline = working.group.deadline(working.worker);
                 let bury_from = working.group.bury_from().filter(|_| working.settling.is_none());
-                deadline.filter(|at| working.begun_until(*at) == *at).into_iter().chain(bury_from).min()
+                let lease_end = deadline.filter(|at| working.begun_until(*at) == *at);
+                [lease_end, bury_from, working.unconfirmed.deadline()].into_iter().flatten().min()
             }
             _ => None,
         }
@@ -277,6 +280,7 @@ impl WorkStream {
             worker,
             results: Vec::new(),
             result_bytes: 0,
+            unconfirmed: Unconfirmed::default(),
             answers: 0,
             settled: 0,
             settling: None,
@@ -347,6 +351,7 @@ impl WorkStream {
         }
         working.group.handle_timeout(working.worker, working.begun_until(shared.now));
         working.take_in(&mut self.flow, &self.ready, shared.now)?;
+        working.take_receipts(&mut self.flow, shared);
         if shared.is_dismissed && !std::mem::replace(&mut working.is_dismissed, true) {
             working.group.drain(working.worker);
         }
@@ -389,8 +394,18 @@ impl Working {
     /// Handles the worker's messages. Answers that follow each other are passed to the group together.
     fn take_in(&mut self, flow: &mut MessageFlow, ready: &Ready, now: Instant) -> Result<(), ErrorFrame> {
         let mut answers = Vec::new();
+        let has_calls = self.group.is_called(0..UNSTORED);
         for _ in 0..TURN_MESSAGES {
-            let (number, attempt, answer) = match self.next_message(flow) {
+            let message = match self.next_message(flow) {
+                // Its caller needs an answer that can be stored.
+                Ok(Some(JobMessage::Done(job)))
+                    if has_calls && job < UNSTORED && self.group.is_called(job..job + 1) =>
+                {
+                    Ok(Some(JobMessage::Result(Record::new(Offset(job), Timestamp(0), Bytes::new()))))
+                }
+                message => message,
+            };
+            let (number, attempt, answer) = match message {
                 Ok(Some(JobMessage::Done(number))) => (number, 0, Answer::Done),
                 Ok(Some(JobMessage::Failed(number, attempt, why))) => (number, attempt, Answer::Failed(why)),
                 Ok(Some(JobMessage::Later(number, attempt, delay))) => {
@@ -438,13 +453,15 @@ impl Working {
             }
             JobMessage::Result(result) => {
                 let job = Assigned { number: result.offset.0, attempt: 0 };
-                match self.group.deliver(self.worker, result) {
-                    Some((attempt, result)) => {
-                        self.result_bytes += size_of(&result);
-                        self.answers += 1;
-                        self.results.push(StoredResult { answer: self.answers, attempt, result });
-                    }
-                    None => self.answer(std::iter::once((job, Answer::Done)), flow, now),
+                let Some((attempt, receipt)) = self.group.deliver(self.worker, &result, now) else {
+                    self.answer(std::iter::once((job, Answer::Done)), flow, now);
+                    return Ok(());
+                };
+                self.answers += 1;
+                let result = StoredResult { answer: self.answers, attempt, result };
+                match receipt {
+                    Some(receipt) => self.unconfirmed.push(result, receipt, now),
+                    None => self.store(result),
                 }
             }
             JobMessage::Rejected(number, attempt, why) => {
@@ -459,6 +476,27 @@ impl Working {
             _ => return Err(ErrorFrame::new(ErrorCode::PROTOCOL, "a worker does not send this message")),
         }
         Ok(())
+    }
+
+    fn store(&mut self, result: StoredResult) {
+        self.result_bytes += size_of(&result.result);
+        self.results.push(result);
+    }
+
+    /// Finishes the jobs whose callers have confirmed their results, and has those results stored for which no confirmation comes.
+    fn take_receipts(&mut self, flow: &mut MessageFlow, shared: &Shared) {
+        let may_wait = !shared.node.is_stopping();
+        while let Some(fate) = self.unconfirmed.take(shared.now, may_wait, &self.waker) {
+            match fate {
+                Fate::Confirmed(StoredResult { answer, attempt, result }) => {
+                    let number = result.offset.0;
+                    if !self.group.stored(self.worker, attempt, result, shared.now) {
+                        flow.push(&JobMessage::Late(number, answer));
+                    }
+                }
+                Fate::ToStore(result) => self.store(result),
+            }
+        }
     }
 
     /// Passes answers to the group. Tells the worker of those that are late, or settled without the disk.
@@ -503,10 +541,11 @@ impl Working {
         let has_jobs = has_jobs || (wants_more && self.group.has_truncation());
         let is_finished = self.group.is_done() && !self.is_finished;
         let has_dead = self.group.has_dead(shared.now);
-        if self.settled == self.answers && !has_jobs && !has_dead && !is_finished && !must_save {
+        let answers = self.unconfirmed.first_answer().map_or(self.answers, |first| first - 1);
+        if self.settled == answers && !has_jobs && !has_dead && !is_finished && !must_save {
             return Ok(());
         }
-        self.settling = Some(self.answers);
+        self.settling = Some(answers);
         self.ordered = shared.now;
         self.result_bytes = 0;
         let order = WorkOrder {

@@ -127,6 +127,7 @@ pub(super) fn split_labels(mut headers: &[u8]) -> Option<(Option<&[u8]>, &[u8])>
     take(&mut headers, "job")?;
     let partition = take(&mut headers, "partition");
     take(&mut headers, "group");
+    take(&mut headers, CALL);
     Some((partition, headers))
 }
 

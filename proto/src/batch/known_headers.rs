@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use twox_hash::XxHash64;
 
 use super::borrowed::BorrowedRecord;
@@ -42,10 +43,21 @@ pub const MOVED: &str = "netchan-moved";
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId {
-    /// A random number of the caller.
+    /// A random number of the caller. A stored job has a hash in its place.
     pub caller: u64,
     /// The caller's number for the call.
     pub number: u64,
+}
+
+impl CallId {
+    /// The header's value in a stored job, from which readers cannot learn the caller's number (NC-WRK-055).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn concealed(self) -> String {
+        let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = Sha256::digest(self.to_string()).into();
+        // One digit less than a caller sends, so that nobody can send the stored value.
+        format!("{:015x}-{}", u64::from_be_bytes([a, b, c, d, e, f, g, h]) >> 4, self.number)
+    }
 }
 
 impl fmt::Display for CallId {

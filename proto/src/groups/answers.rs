@@ -50,14 +50,16 @@ impl Group {
     fn accept(&mut self, worker: WorkerId, job: Assigned, answer: &Answer, now: Instant) -> bool {
         let Assigned { number, attempt } = job;
         let Some(job) = self.jobs.get(&number) else { return false };
-        let State::Held { by, since, .. } = job.state else { return false };
+        let State::Held { by, since, until } = job.state else { return false };
         let is_of_this = attempt == 0 || attempt == job.attempts || *answer == Answer::Done;
         if by != worker || !is_of_this {
             return false;
         }
         match answer {
             Answer::Done => {
-                self.workers.done(worker, since, now);
+                if until != Some(ANSWERED) {
+                    self.workers.done(worker, since, now);
+                }
                 self.done = self.done.saturating_add(1);
                 self.finish(number);
             }
@@ -74,9 +76,9 @@ impl Group {
         true
     }
 
-    /// The result of a job has come, and has to be stored: its lease does not end any more. Returns the attempt; `None` if `worker` does
+    /// The result of a job has come, and has to be confirmed or stored: its lease does not end any more. Returns the attempt; `None` if `worker` does
     /// not hold the job.
-    pub fn answered(&mut self, worker: WorkerId, number: u64) -> Option<u32> {
+    pub fn answered(&mut self, worker: WorkerId, number: u64, now: Instant) -> Option<u32> {
         self.hear(worker);
         let Job { attempts, state: State::Held { by, since, .. }, .. } = *self.jobs.get(&number)? else {
             return None;
@@ -84,11 +86,12 @@ impl Group {
         if by != worker {
             return None;
         }
+        self.workers.done(worker, since, now);
         self.lease(worker, number, since, ANSWERED);
         Some(attempts)
     }
 
-    /// The result of this attempt is stored. `false`: the job was finished before, or handed out again.
+    /// The result of this attempt is stored, or its caller has it. `false`: the job was finished before, or handed out again.
     pub fn stored(&mut self, worker: WorkerId, number: u64, attempt: u32, now: Instant) -> bool {
         if self.answer(worker, number, attempt, Answer::Done, now) {
             return true;

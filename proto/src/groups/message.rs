@@ -67,6 +67,8 @@ pub enum JobMessage {
     CallAgain {
         /// If the channel has it, its offset is this one or a later one.
         from: Offset,
+        /// The time since it was first sent, or zero if the caller does not say.
+        age: Duration,
         /// The record, with the same header [`CALL`](crate::batch::known_headers::CALL).
         record: Record,
     },
@@ -98,6 +100,8 @@ pub enum JobMessage {
     /// Worker: this attempt at the job has failed, for this reason, and no other is to follow. Older nodes take it for
     /// [`Failed`](JobMessage::Failed).
     Rejected(u64, u32, String),
+    /// Caller: its program has the result of this stored call. Older nodes take it for [`Cancel`](JobMessage::Cancel).
+    Taken(u64),
 }
 
 /// Why a message cannot be read.
@@ -162,11 +166,12 @@ impl JobMessage {
                 Fields::with(if *is_stored { 33 } else { 32 }, to_millis(*timeout), record)
             }
             JobMessage::Cancel(number) => Fields::new(34, *number),
+            JobMessage::Taken(number) => Fields { detail: 1, ..Fields::new(34, *number) },
             JobMessage::Back { caller, lost } => Fields { detail: *lost, ..Fields::new(36, *caller) },
             JobMessage::Answer(record) => Fields::with(48, 0, record),
             JobMessage::Refused(number, why) => Fields::told(49, *number, why),
-            JobMessage::CallAgain { from, record } => {
-                Fields { time: Timestamp(from.0.cast_signed()), ..Fields::with(35, 0, record) }
+            JobMessage::CallAgain { from, age, record } => {
+                Fields { time: Timestamp(from.0.cast_signed()), ..Fields::with(35, to_millis(*age), record) }
             }
             JobMessage::Workers { count, next } => {
                 Fields { time: Timestamp(next.0.cast_signed()), ..Fields::new(50, *count) }
@@ -239,9 +244,11 @@ impl JobMessage {
             22 => JobMessage::Drain,
             23 => JobMessage::Room(number),
             32 | 33 => JobMessage::Call { timeout: delay, is_stored: kind == 33, record },
+            34 if detail == 1 => JobMessage::Taken(number),
             34 => JobMessage::Cancel(number),
             35 => JobMessage::CallAgain {
                 from: Offset(time.0.cast_unsigned()),
+                age: delay,
                 record: Record { timestamp: Timestamp(0), ..record },
             },
             36 => JobMessage::Back { caller: number, lost: detail },

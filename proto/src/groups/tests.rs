@@ -221,7 +221,7 @@ fn a_result_that_waits_for_the_disk_ends_its_job_also_if_the_worker_is_lost() {
         let mut group = Group::new(Assign::Any, Offset(0));
         let [a, b] = ["a", "b"].map(|name| group.join(options(name, 1)));
         assert_eq!(take(&mut group, a, 1), [(0, 1)]);
-        assert_eq!(group.answered(a, 0), Some(1));
+        assert_eq!(group.answered(a, 0, Instant(0)), Some(1));
         assert_eq!(group.deadline(a), None, "its lease is over, and does not end");
         group.handle_timeout(a, after(60));
         if is_lost {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use twox_hash::XxHash64;
 
-use super::UNSTORED;
+use super::{ANSWERED, UNSTORED};
 use crate::limits::{AHEAD_TIME, MAX_ROOM};
 use crate::types::Instant;
 use crate::wire::Assign;
@@ -42,6 +42,8 @@ pub(super) struct Worker {
     is_draining: bool,
     /// The jobs that it works on, by the end of their leases.
     leases: BTreeSet<(Instant, u64)>,
+    /// How many of those it has answered with a result that has no home yet. They take none of its room.
+    answered: usize,
     /// The jobs that it got beyond its room, in this order. They have no lease yet. Only while there are leases, or until its next
     /// [turn](Workers::begin_next).
     queued: VecDeque<u64>,
@@ -116,7 +118,8 @@ impl Worker {
         let is_single =
             self.single.is_some_and(|job| self.ready.contains(&job) || self.only_job() == Some(job));
         let room = self.options.room.saturating_add(self.ahead) as usize;
-        is_free && self.held() + more < if is_single { room.min(1) } else { room }
+        let limit = if is_single { room.min(1) } else { room + self.answered.min(MAX_ROOM as usize) };
+        is_free && room > 0 && self.held() + more < limit
     }
 }
 
@@ -163,6 +166,7 @@ impl Workers {
             is_returning: false,
             is_draining: false,
             leases,
+            answered: 0,
             queued,
             ahead: 0,
             round_trip: Duration::ZERO,
@@ -449,6 +453,7 @@ impl Workers {
     pub(super) fn begin(&mut self, id: WorkerId, number: u64, until: Instant) {
         if let Some(worker) = self.all.get_mut(&id) {
             worker.leases.insert((until, number));
+            worker.answered += usize::from(until == ANSWERED);
         }
     }
 
@@ -457,6 +462,7 @@ impl Workers {
         let Some(worker) = self.all.get_mut(&id) else { return };
         if let Some(until) = until {
             worker.leases.remove(&(until, number));
+            worker.answered -= usize::from(until == ANSWERED);
         } else if let Some(index) = worker.queued.iter().position(|queued| *queued == number) {
             worker.queued.remove(index);
         }

@@ -57,12 +57,14 @@ fn message() -> impl Strategy<Value = JobMessage> {
             is_stored,
             record
         }),
-        (number(), record()).prop_map(|(from, record)| JobMessage::CallAgain {
+        (number(), time(), record()).prop_map(|(from, age, record)| JobMessage::CallAgain {
             from: Offset(from),
+            age,
             record: Record::copied(record.offset, Timestamp(0), &record.as_ref()),
         }),
         (number(), any::<u32>()).prop_map(|(caller, lost)| JobMessage::Back { caller, lost }),
         number().prop_map(JobMessage::Cancel),
+        number().prop_map(JobMessage::Taken),
         record().prop_map(JobMessage::Answer),
         (number(), reason()).prop_map(|(number, reason)| JobMessage::Refused(number, reason)),
         (number(), number()).prop_map(|(count, next)| JobMessage::Workers { count, next: Offset(next) }),

@@ -188,17 +188,11 @@ fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() 
             let begun = Arc::clone(&begun);
             let is_over = Arc::clone(&is_over);
             thread::spawn(move || {
-                let mut lost = 0;
                 while !is_over.load(Relaxed) {
                     let number = begun.fetch_add(1, Relaxed);
-                    match sender.call(number.to_string()).wait() {
-                        Ok(answer) => assert_eq!(answer.payload, (number + 1).to_string()),
-                        // It was on its way when the node was killed.
-                        Err(error) if error.to_string().contains("its result is not stored") => lost += 1,
-                        Err(error) => panic!("{number}: {error}"),
-                    }
+                    let answer = sender.call(number.to_string()).wait().unwrap();
+                    assert_eq!(answer.payload, (number + 1).to_string());
                 }
-                lost
             })
         })
         .collect();
@@ -212,11 +206,7 @@ fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() 
     let count = calls.max(begun.load(Relaxed) + 100);
     wait_until(|| begun.load(Relaxed) >= count || calling.iter().any(JoinHandle::is_finished));
     is_over.store(true, Relaxed);
-    for caller in calling {
-        // Each has one call under way, and one kill can meet those of all.
-        let lost: u64 = caller.join().unwrap();
-        assert!(lost <= kills, "a caller lost {lost} results in {kills} kills");
-    }
+    calling.into_iter().for_each(|caller| caller.join().unwrap());
     assert_eq!(sender.seal().unwrap().0, begun.load(Relaxed) + 1);
     working.join().unwrap().unwrap();
 }

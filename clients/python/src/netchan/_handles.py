@@ -303,8 +303,10 @@ class CallerBase(Handle[CallerSession]):
         data = _payload(payload, self._json)
         with self._lock:
             call = self._session.call(data, key, headers)
+        has_result = False
         try:
             yield call
+            has_result = True
         finally:
             with self._lock:
-                self._session.cancel(call)
+                self._session.end(call, has_result=has_result)

@@ -125,7 +125,7 @@ struct Waiting {
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        self.queue.cancel(self.number);
+        self.queue.finish(self.number, false);
     }
 }
 
@@ -238,10 +238,12 @@ impl<T> Future for Call<T> {
         };
         let result = std::task::ready!(waiting.reply.poll(cx.waker()));
         let decode = call.decode.take();
-        Poll::Ready(result.and_then(|record| match decode {
+        let result = result.and_then(|record| match decode {
             Some(decode) => decode(record, &waiting.job, call.is_stored),
             None => Err(Error::new(ErrorKind::Closed, "the result was returned before")),
-        }))
+        });
+        waiting.queue.finish(waiting.number, result.is_ok());
+        Poll::Ready(result)
     }
 }
 
@@ -266,8 +268,8 @@ impl Sender {
     /// # Errors
     /// [`ErrorKind::JobFailed`] if it has failed too often, the channel has refused it, or its result is gone; [`ErrorKind::TimedOut`];
     /// [`ErrorKind::Unreachable`] if the connection was lost and the job is not [stored](Call::in_memory): whether it is done
-    /// is unknown then. A stored job is found again, also after a restart of the node. Only a result that was on its way when the
-    /// connection was lost or the call timed out is gone.
+    /// is unknown then. A stored job is found again, also after a restart of the node. A result that this does not return is in the
+    /// channel `NAME.results`.
     ///
     /// ```
     /// # async fn example(jobs: netchan_node::Sender) -> Result<(), netchan_node::Error> {

@@ -49,8 +49,10 @@ struct State {
     /// Calls whose time begins when the driver sees them.
     untimed: Vec<(u64, Duration)>,
     deadlines: BTreeSet<(Instant, u64)>,
-    /// Calls that nobody waits for any more, to be reported.
-    cancelled: Vec<u64>,
+    /// Stored calls whose results have come on this stream, and wait for the program.
+    untaken: BTreeSet<u64>,
+    /// `Cancel` or `Taken` for each call that the program is done with, to be sent.
+    farewells: Vec<JobMessage>,
     /// How many workers there are; `None` while that is unknown.
     workers: Option<u64>,
     /// Calls that are sent now are stored at this offset or later.
@@ -69,8 +71,8 @@ struct NewCall {
     record: Record,
     timeout: Option<Duration>,
     is_stored: bool,
-    /// It was sent on a stream that was lost, and is not stored before this offset.
-    from: Option<Offset>,
+    /// It was sent on a stream that was lost, first at this time, and is not stored before this offset.
+    sent: Option<(Instant, Offset)>,
 }
 
 impl NewCall {
@@ -114,7 +116,7 @@ impl State {
     fn cancel(&mut self, number: u64) -> Option<WaitingCall> {
         let call = self.take(number)?;
         if call.is_sent {
-            self.cancelled.push(number);
+            self.farewells.push(JobMessage::Cancel(number));
         } else {
             self.to_store.remove(&number);
             self.in_memory.remove(&number);
@@ -144,7 +146,7 @@ impl CallQueue {
         let mut record = if is_stored { with_header(&record, CALL, &call.to_string()) } else { record };
         record.offset.0 = number;
         let calls = if is_stored { &mut state.to_store } else { &mut state.in_memory };
-        calls.insert(number, NewCall { record, timeout, is_stored, from: None });
+        calls.insert(number, NewCall { record, timeout, is_stored, sent: None });
         state.untimed.extend(timeout.map(|timeout| (number, timeout)));
         let (deadline, is_sent, again) = (None, false, None);
         let waiting = WaitingCall { reply: Arc::clone(&reply), deadline, is_stored, is_sent, again };
@@ -155,10 +157,17 @@ impl CallQueue {
         (number, reply)
     }
 
-    /// Nobody waits for the call any more.
-    pub fn cancel(&self, number: u64) {
+    /// The program is done with a call. Unless it `has_result`, the node stores that.
+    pub fn finish(&self, number: u64, has_result: bool) {
         let mut state = lock(&self.state);
         state.cancel(number);
+        if state.untaken.remove(&number) {
+            let farewell = if has_result { JobMessage::Taken } else { JobMessage::Cancel };
+            state.farewells.push(farewell(number));
+        }
+        if state.farewells.is_empty() && !state.is_closing {
+            return;
+        }
         let driver = state.driver.take();
         drop(state);
         wake(driver);
@@ -196,10 +205,13 @@ impl CallQueue {
     }
 
     fn finish_call(&self, number: u64, result: Result<Record, Error>) {
-        let call = lock(&self.state).take(number);
-        if let Some(call) = call {
-            call.reply.send(result);
+        let mut state = lock(&self.state);
+        let Some(call) = state.take(number) else { return };
+        if call.is_stored && result.is_ok() {
+            state.untaken.insert(number);
         }
+        drop(state);
+        call.reply.send(result);
     }
 }
 
@@ -279,9 +291,7 @@ impl Role for CallerRole {
         self.check_deadlines(now);
         let Some(flow) = flow else { return };
         let mut state = lock(&self.queue.state);
-        for number in std::mem::take(&mut state.cancelled) {
-            flow.push(&JobMessage::Cancel(number));
-        }
+        state.farewells.drain(..).for_each(|farewell| flow.push(&farewell));
         if state.workers.is_some() && state.is_back {
             state.is_back = false;
             flow.push(&JobMessage::Back { caller: self.queue.caller, lost: state.lost });
@@ -295,12 +305,13 @@ impl Role for CallerRole {
             let Some(waiting) = state.waiting.get_mut(&call.record.offset.0) else { continue };
             waiting.is_sent = true;
             // After a power failure the log can end earlier than before.
-            let from = call.from.map_or(next, |from| from.min(next));
-            waiting.again = call.can_be_found().then(|| NewCall { from: Some(from), ..call.clone() });
+            let (first, from) = call.sent.map_or((now, next), |(first, from)| (first, from.min(next)));
+            waiting.again =
+                call.can_be_found().then(|| NewCall { sent: Some((first, from)), ..call.clone() });
             let NewCall { record, timeout, is_stored, .. } = call;
             state.open += usize::from(is_stored);
-            flow.push(&match call.from {
-                Some(_) => JobMessage::CallAgain { from, record },
+            flow.push(&match call.sent {
+                Some(_) => JobMessage::CallAgain { from, age: now.since(first), record },
                 None => JobMessage::Call { timeout: timeout.unwrap_or_default(), is_stored, record },
             });
         }
@@ -329,7 +340,8 @@ impl Role for CallerRole {
         let mut state = lock(&self.queue.state);
         state.workers = None;
         (state.lost, state.is_back) = (state.lost.saturating_add(1), true);
-        state.cancelled.clear();
+        state.untaken.clear();
+        state.farewells.clear();
         state.open = 0;
         let (mut again, mut lost) = (Vec::new(), Vec::new());
         for (number, call) in &mut state.waiting {
@@ -357,7 +369,7 @@ impl Role for CallerRole {
 
     fn is_done(&self) -> bool {
         let state = lock(&self.queue.state);
-        state.is_closing && state.waiting.is_empty() && state.cancelled.is_empty()
+        state.is_closing && state.waiting.is_empty() && state.farewells.is_empty()
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -1,14 +1,16 @@
 //! The callers of a group: which job each waits for, and the answers that they have not read yet.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::limits::MAX_CALLS;
+use netchan_proto::limits::{MAX_CALLS, MAX_OPEN_CALLS};
 use netchan_proto::{Offset, Record, Timestamp};
 
 use super::call_memory::{CallMemory, CallMemoryShare};
+use super::receipts::{Receipt, Receipts};
 use crate::sync::{AtomicUsize, Mutex};
 use crate::wake::{DriverWaker, Mailbox, lock};
 
@@ -97,6 +99,7 @@ pub(super) struct Callers {
     newest: BTreeMap<u64, (u32, u64)>,
     /// By the job's number.
     calls: BTreeMap<u64, Call>,
+    receipts: Receipts,
     memory: CallMemory,
 }
 
@@ -124,13 +127,25 @@ impl Callers {
         (self.last_id, replies)
     }
 
-    /// A caller is gone. Returns the jobs that it waited for.
+    /// A caller is gone. Returns the jobs that nobody waits for any more.
     pub(super) fn remove(&mut self, caller: u64) -> Vec<u64> {
         self.streams.remove(&caller);
-        let of_caller = self.calls.iter().filter(|(_, call)| call.caller == caller);
-        let jobs: Vec<u64> = of_caller.map(|(job, _)| *job).collect();
-        self.calls.retain(|_, call| call.caller != caller);
-        jobs
+        self.receipts.remove(caller);
+        // It may come back for the stored ones, and then needs a result also of those that are done without one.
+        let keeps_stored = self.calls.len() <= MAX_OPEN_CALLS;
+        let is_over = |call: &Call| call.caller == caller && (call.record.is_some() || !keeps_stored);
+        self.calls.extract_if(.., |_, call| is_over(call)).map(|(job, _)| job).collect()
+    }
+
+    /// Returns true if a caller wants the result of one of these stored jobs, or may come back for it.
+    pub(super) fn wants(&self, jobs: Range<u64>) -> bool {
+        self.calls.range(jobs).next().is_some()
+    }
+
+    pub(super) fn confirm(&mut self, caller: u64, number: u64) {
+        if let Some(receipt) = self.receipts.take(caller, number) {
+            receipt.send(());
+        }
     }
 
     /// The caller with this random number has lost so many streams before it has opened `caller`. What it has sent on those may
@@ -174,6 +189,9 @@ impl Callers {
 
     /// Nobody waits for a call any more. Returns its job.
     pub(super) fn cancel(&mut self, caller: u64, number: u64) -> Option<u64> {
+        if self.receipts.take(caller, number).is_some() {
+            return None;
+        }
         let is_it = |call: &Call| call.caller == caller && call.number == number;
         let job = self.calls.iter().find(|(_, call)| is_it(call)).map(|(job, _)| *job)?;
         self.take(job);
@@ -190,7 +208,10 @@ impl Callers {
     pub(super) fn deliver(&mut self, mut result: Record) -> Option<Record> {
         let job = result.offset.0;
         let Some(call) = self.calls.get(&job) else { return Some(result) };
-        let Some(caller) = self.streams.get(&call.caller) else { return Some(result) };
+        let Some(caller) = self.streams.get(&call.caller) else {
+            self.take(job);
+            return Some(result);
+        };
         if !caller.unread.has_room(size_of(&result)) {
             let is_stored = call.record.is_none();
             let what = if is_stored { "goes to the channel with results" } else { "is lost" };
@@ -202,6 +223,15 @@ impl Callers {
             JobMessage::Answer(result)
         });
         None
+    }
+
+    /// Like [`deliver`](Self::deliver), for a stored job. Returns `None` if the caller's confirmation is not worth waiting for.
+    pub(super) fn deliver_with_receipt(&mut self, result: Record) -> Option<Receipt> {
+        let &Call { caller, number, .. } = self.calls.get(&result.offset.0)?;
+        match self.deliver(result) {
+            None => self.receipts.expect(caller, number),
+            Some(_) => None,
+        }
     }
 
     /// A job was done without a result.

@@ -1,5 +1,7 @@
 //! Workers and callers over a served connection: what the node answers to each message, and when a stream ends.
 
+mod receipts;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -279,7 +281,7 @@ fn a_result_is_stored_if_its_caller_is_lost_again_while_its_calls_are_searched()
     let mut link = Link::new(&node);
     let mut caller = call(&mut link, "workers");
     link.hold_jobs = true;
-    caller.say(&mut link, &[JobMessage::CallAgain { from: Offset(0), record: stored_call(1) }]);
+    caller.say(&mut link, &[again(1)]);
     let searches = std::mem::take(&mut link.jobs);
     assert_eq!(searches.len(), 1);
     let mut other = Link::new(&node);
@@ -578,6 +580,10 @@ fn stored_call(number: u64) -> Record {
     Record::copied(Offset(number), Timestamp(0), &call.as_record())
 }
 
+fn again(number: u64) -> JobMessage {
+    JobMessage::CallAgain { from: Offset(0), age: Duration::ZERO, record: stored_call(number) }
+}
+
 fn answers(messages: &[JobMessage]) -> Vec<(u64, String)> {
     let text = |record: &Record| String::from_utf8(record.payload.to_vec()).unwrap();
     let answer = |message: &JobMessage| match message {
@@ -622,12 +628,11 @@ fn a_caller_that_comes_back_gets_the_results_of_its_calls_and_none_is_stored_twi
     let node = TestNode::on(disk, None, |_| ());
     let mut link = Link::new(&node);
     let mut caller = call(&mut link, "workers");
-    let again = |number| JobMessage::CallAgain { from: Offset(0), record: stored_call(number) };
     let later = JobMessage::Call { timeout: Duration::ZERO, is_stored: true, record: stored_call(6) };
     let told = caller.say(&mut link, &[again(1), again(2), again(3), again(4), again(5), later]);
     let told = answers(&told);
     assert_eq!(told[0], (1, "one".to_owned()));
-    assert!(told[1].0 == 2 && told[1].1.contains("its result is not stored"), "{told:?}");
+    assert!(told[1].0 == 2 && told[1].1.contains("has no stored result"), "{told:?}");
     assert_eq!(told[2], (3, "it is broken".to_owned()));
     assert_eq!(told.len(), 3);
     let log = node.log("jobs");
@@ -660,10 +665,7 @@ fn the_results_of_a_caller_that_comes_back_are_read_as_it_takes_them() {
     let mut link = Link::new(&node);
     let mut caller = call(&mut link, "workers");
     link.hold_jobs = true;
-    caller.offer(
-        &mut link,
-        (0..20).map(|number| JobMessage::CallAgain { from: Offset(0), record: stored_call(number) }),
-    );
+    caller.offer(&mut link, (0..20).map(again));
     let (mut searches, mut told) = (0, Vec::new());
     while let Some(search) = link.jobs.pop_front() {
         searches += 1;
@@ -684,7 +686,10 @@ fn a_call_that_comes_again_without_its_header_is_not_stored() {
     let log = node.log("jobs");
     let mut link = Link::new(&node);
     let mut caller = call(&mut link, "workers");
-    caller.say(&mut link, &[JobMessage::CallAgain { from: Offset(0), record: record(1, "x") }]);
+    caller.say(
+        &mut link,
+        &[JobMessage::CallAgain { from: Offset(0), age: Duration::ZERO, record: record(1, "x") }],
+    );
     assert_eq!(link.stream_error(caller.id()).map(|error| error.code), Some(ErrorCode::PROTOCOL));
     assert_eq!(log.visible(), Offset(0));
 }
@@ -698,7 +703,6 @@ fn a_lost_stream_stores_no_calls_after_its_caller_has_come_back() {
     let mut callers = links.each_mut().map(|link| call(link, "workers"));
     let first = JobMessage::Call { timeout: Duration::ZERO, is_stored: true, record: stored_call(1) };
     callers[0].say(&mut links[0], &[first]);
-    let again = |number| JobMessage::CallAgain { from: Offset(0), record: stored_call(number) };
     callers[1].say(&mut links[1], &[JobMessage::Back { caller: 42, lost: 1 }, again(1), again(2)]);
     let stored =
         |number| JobMessage::Call { timeout: Duration::ZERO, is_stored: true, record: stored_call(number) };
@@ -725,6 +729,5 @@ fn a_result_of_another_group_is_none_of_this_one() {
     let mut worker = work(&mut link, "w", Assign::Any);
     worker.say(&mut link, &[JobMessage::Result(record(0, "theirs"))]);
     let mut caller = call(&mut link, "others");
-    let again = JobMessage::CallAgain { from: Offset(0), record: stored_call(1) };
-    assert_eq!(answers(&caller.say(&mut link, &[again])), [], "no other has done it");
+    assert_eq!(answers(&caller.say(&mut link, &[again(1)])), [], "no other has done it");
 }

@@ -157,7 +157,7 @@ proptest! {
                 Step::Result(index) if !held.is_empty() => {
                     let (worker, number, _) = held.remove(index % held.len());
                     let attempt = attempts[&number];
-                    prop_assert_eq!(group.answered(worker, number), Some(attempt));
+                    prop_assert_eq!(group.answered(worker, number, now), Some(attempt));
                     waiting.push((worker, number, attempt));
                 }
                 Step::Store if !waiting.is_empty() => {

@@ -44,7 +44,7 @@ pub(super) fn message_form(bytes: &[u8]) -> String {
         JobMessage::Refused(number, reason) => {
             format!("Refused {{ number: {number}, reason: {reason:?} }}")
         }
-        JobMessage::CallAgain { from, record } => {
+        JobMessage::CallAgain { from, record, .. } => {
             record_form("CallAgain", &format!("from: {from}, "), &record)
         }
         JobMessage::Working(number, attempt) => format!("Working {{ number: {number}, attempt: {attempt} }}"),

@@ -206,10 +206,11 @@ impl Ledger {
         let stored =
             || self.places_in(history.family, id).filter(|place| place.log == log && place.lost.is_none());
         if stored().count() >= originals {
-            // The node finds a call that is sent again by reading the channel (NC-WRK-056).
+            // The node finds a call that is sent again by reading the channel and its results (NC-WRK-056).
             let is_gone = |place: &Place| place.offset < history.first || place.is_damaged;
-            let is_forgotten_call =
-                stored().all(|place| place.record.headers().call().is_some() && is_gone(place));
+            let is_forgotten_call = stored()
+                .all(|place| place.record.headers().call().is_some() && is_gone(place))
+                && !self.keeps_result_of(id);
             let text = format!("#{id} is stored twice in {}", history.name);
             self.judge(
                 first_excuse([(

@@ -322,7 +322,7 @@ impl Ledger {
                 log.name
             ))
         };
-        self.logs.iter().find_map(describe).or_else(|| self.unstored())
+        self.logs.iter().find_map(describe).or_else(|| self.unstored()).or_else(|| self.homeless_result())
     }
 
     /// The log of a record in a view.

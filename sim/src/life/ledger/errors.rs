@@ -191,10 +191,8 @@ impl Ledger {
                     ),
                 ])
             }
-            // A result that is on its way when the connection is lost is not stored (docs/workers.md). A call also fails like
-            // this if its job cannot be stored (NC-WRK-050).
+            // A call also fails like this if its job cannot be stored (NC-WRK-050).
             ErrorKind::JobFailed => first_excuse([
-                ("excuse: a result is lost with its connection", self.was_interrupted(who.route(), heard)),
                 ("excuse: a call's job is removed", logs().any(|log| log.has_removed_since(heard))),
                 full_volume,
                 full_channel,

@@ -7,6 +7,7 @@ use netchan_proto::{Instant, Record};
 use super::arrivals::Arrival;
 use super::excuses::{Excuse, File, Probe, RECOVERY, Route, Span, before_recovery, first_excuse};
 use super::logs::{History, Place};
+use super::removals::Removal;
 use super::{Cause, Ledger};
 use crate::life::families::Family;
 use crate::life::plan::{Fault, Flow, HUB, Program, Sharing};
@@ -63,6 +64,38 @@ impl Ledger {
         if let Some(run) = self.jobs.get_mut(&place).filter(|run| run.attempt == attempt) {
             run.end = if is_done { End::Done(now()) } else { End::Failed };
         }
+    }
+
+    /// Describes a call that a worker has done, and whose result has reached neither its caller nor `jobs.results`.
+    pub(super) fn homeless_result(&self) -> Option<String> {
+        // A job stays open while its result is refused, and one that is removed before it is finished never is.
+        let refuses = |log: &History| {
+            log.family == Family::Results
+                && log.gone.is_none()
+                && (log.may_have_refused_since(now()) || self.may_be_sealed(log))
+        };
+        let is_finished = |place: &Place| {
+            let log = &self.logs[place.log];
+            let only_finished_go = log.removals_seen.iter().all(|removal| *removal == Removal::Finished);
+            let is_kept = log.gone.is_none() && place.lost.is_none() && !place.is_damaged;
+            is_kept && (place.offset >= log.highest.0 || only_finished_go) && !self.logs.iter().any(refuses)
+        };
+        let done = self.jobs.iter().filter(|(_, run)| matches!(run.end, End::Done(_)));
+        let mut calls =
+            done.map(|(place, _)| &self.places[*place]).filter(|it| it.record.headers().call().is_some());
+        let has_home =
+            |id: usize| self.sent[id].ack.is_some() || self.places_in(Family::Results, id).next().is_some();
+        let call = calls.find(|place| is_finished(place) && !has_home(place.id))?;
+        Some(format!("the result of the call #{} is neither with its caller nor stored", call.id))
+    }
+
+    /// Returns true if the node can still read the result of a call, which was stored a while ago.
+    pub(super) fn keeps_result_of(&self, id: usize) -> bool {
+        self.places_in(Family::Results, id).any(|place| {
+            let log = &self.logs[place.log];
+            let is_kept = log.gone.is_none() && place.lost.is_none() && !place.is_damaged;
+            is_kept && place.offset >= log.first && place.written < before_recovery(now())
+        })
     }
 
     /// Asks for each job whether it might have run once more, at any time until now.

@@ -23,6 +23,7 @@ class Call:
     number: int
     body: bytes
     stored_from: int | None = None  # the lowest offset at which the channel may have it (NC-WRK-056)
+    first_sent: float = 0
     result: bytes | Literal[False] = False
     error: CallFailed | None = None
 
@@ -53,6 +54,7 @@ class CallerSession(MessageSession):
         self._count = 0
         self._unsent: OrderedDict[int, Call] = OrderedDict()
         self._sent: dict[int, Call] = {}
+        self._untaken: set[int] = set()  # stored calls whose results have come on this stream
         self._end: int | None = None  # of the channel, as told on this stream
         if settings is not None or json:
             if (settings := checked(settings, create)).partitions:
@@ -72,11 +74,13 @@ class CallerSession(MessageSession):
         self.wake()
         return call
 
-    def cancel(self, call: Call) -> None:
-        """Stop waiting for a call, if it has no answer yet."""
+    def end(self, call: Call, *, has_result: bool) -> None:
+        """Stop waiting for a call. Unless the program has its result, the node stores that."""
         self._unsent.pop(call.number, None)
-        if self._sent.pop(call.number, None) and self._stream:
-            self._stream.output += encode(Kind.CANCEL, call.number)
+        if (self._sent.pop(call.number, None) or call.number in self._untaken) and self._stream:
+            self._untaken.discard(call.number)
+            self._stream.output += encode(Kind.CANCEL, call.number, has_result)
+            self._stream.flush(Type.DATA)  # a close may follow before the next step
             self.wake()
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
@@ -108,6 +112,7 @@ class CallerSession(MessageSession):
         else:
             self._unsent = OrderedDict(self._sent | self._unsent)
         self._sent, self._end = {}, None
+        self._untaken.clear()
 
     def _write(self, stream: Stream, now: float) -> None:
         stream.grant(0, needed(stream.input))
@@ -118,11 +123,13 @@ class CallerSession(MessageSession):
             self._sent[number] = call
             if call.stored_from is None:
                 call.stored_from = self._end
+                call.first_sent = now
                 kind = Kind.CALL_IN_MEMORY if self._in_memory else Kind.CALL
                 stream.output += encode(kind, number, body=call.body)
             else:
                 call.stored_from = min(call.stored_from, self._end)
-                stream.output += encode(Kind.CALL_AGAIN, number, time=call.stored_from, body=call.body)
+                age = min(round((now - call.first_sent) * 1000), 2**32 - 1)
+                stream.output += encode(Kind.CALL_AGAIN, number, age, call.stored_from, call.body)
 
     def _on_message(self, message: Message, now: float) -> None:
         if message.kind == Kind.WORKERS:
@@ -132,6 +139,8 @@ class CallerSession(MessageSession):
         elif call := self._sent.pop(message.number, None):
             if message.kind == Kind.ANSWER:
                 call.result = message.record.payload
+                if not self._in_memory:
+                    self._untaken.add(call.number)
             else:
                 call.error = CallFailed(
                     printable(message.record.payload[:MAX_REASON].decode(errors="replace"))
