@@ -5,6 +5,7 @@ mod deploys;
 #[cfg(target_os = "linux")]
 mod lost_jobs;
 mod one_name;
+mod output;
 mod queues;
 
 use std::collections::BTreeSet;

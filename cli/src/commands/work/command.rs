@@ -1,9 +1,9 @@
 //! Runs the command for one job, and says how it ended.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
+use std::future::pending;
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Read, Seek};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -19,10 +19,12 @@ use netchan_proto::wire::Assign;
 use rustix::fs::{Access, access};
 use rustix::process::Pid;
 use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe::{Receiver, pipe};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::{sleep, timeout};
 
 use super::guard::Guard;
+use super::output;
 use super::processes::{Killer, MARK, Processes, kill};
 use super::serial::STDERR;
 use crate::output::exec::{CommandExit, environment, shell};
@@ -130,10 +132,10 @@ impl JobCommand {
         job: &Job,
         last_line: &Arc<Mutex<String>>,
     ) -> io::Result<Attempt> {
-        // A file, which ends where the command ends: a program that it leaves behind may keep a pipe open.
-        let mut stdout = tempfile::tempfile()?;
+        // The pipe is closed only after the processes are killed: a shell would take the end of its child for the cue to go on.
+        let (writer, mut stdout) = pipe()?;
         let mut command = shell("exec \"$@\"", &job.payload, self.environment(channel, job))?;
-        command.arg("sh").args(&self.words).stdout(stdout.try_clone()?).stderr(Stdio::piped());
+        command.arg("sh").args(&self.words).stdout(writer.into_blocking_fd()?).stderr(Stdio::piped());
         let (mut running, mut child) = Running::start(command, &self.guard)?;
         let forwarding =
             child.stderr.take().map(|stderr| tokio::spawn(forward(stderr, Arc::clone(last_line))));
@@ -154,16 +156,23 @@ impl JobCommand {
             }
             Ok(ended)
         };
-        tokio::select! {
+        let ended = tokio::select! {
             ended = ended => ended,
             error = self.keep_lease(job, processes) => Err(error),
-        }
+        };
+        tokio::spawn(async move { output::discard(&mut stdout).await });
+        ended
     }
 
-    /// Waits for the end of the command, or of its time.
-    async fn wait(&self, child: &mut Child, processes: Processes, stdout: &mut File) -> io::Result<Attempt> {
+    /// Waits for the end of the command, of its time, or of the room for its result.
+    async fn wait(
+        &self,
+        child: &mut Child,
+        processes: Processes,
+        stdout: &mut Receiver,
+    ) -> io::Result<Attempt> {
         let limit = self.timeout.unwrap_or(Duration::MAX);
-        let Ok(exit) = timeout(limit, child.wait()).await else {
+        let Ok(collected) = timeout(limit, output::collect(child, stdout)).await else {
             self.killer.terminate(processes).await;
             let ended = async {
                 let _ = child.wait().await;
@@ -171,13 +180,26 @@ impl JobCommand {
                     sleep(LOOK_PAUSE).await;
                 }
             };
+            let discarding = async {
+                output::discard(stdout).await;
+                pending().await
+            };
             // The rest is killed.
-            let _ = timeout(KILL_DELAY, ended).await;
+            tokio::select! {
+                _ = timeout(KILL_DELAY, ended) => {}
+                () = discarding => {}
+            }
             return Ok(Attempt::Failed(format!("the command took longer than {}", age(limit))));
         };
-        let exit = CommandExit(exit?);
+        let Some((exit, printed)) = collected? else {
+            let most = bytes(MAX_PAYLOAD as u64);
+            return Ok(Attempt::Failed(format!(
+                "the command printed more than the {most} that a result can have"
+            )));
+        };
+        let exit = CommandExit(exit);
         Ok(if exit.is_success() {
-            result(stdout)?.map_or_else(Attempt::Failed, Attempt::Done)
+            Attempt::Done(output::result(printed))
         } else if self.is_interrupted(exit).await {
             Attempt::Interrupted
         } else if self.no_retry.iter().any(|code| exit.0.code() == Some((*code).into())) {
@@ -230,25 +252,6 @@ fn can_run(program: &OsStr) -> bool {
     }
     let paths = std::env::var_os("PATH");
     paths.is_none_or(|paths| std::env::split_paths(&paths).any(|dir| can_run(&dir.join(program))))
-}
-
-/// What the command has printed. The newline at the end of a text belongs to its form, not to the result.
-fn result(stdout: &mut File) -> io::Result<Result<Option<Bytes>, String>> {
-    let size = stdout.metadata()?.len();
-    if size > MAX_PAYLOAD as u64 {
-        let (size, most) = (bytes(size), bytes(MAX_PAYLOAD as u64));
-        return Ok(Err(format!("the command printed {size}; a result has at most {most}")));
-    }
-    let mut result = Vec::new();
-    stdout.rewind()?;
-    stdout.read_to_end(&mut result)?;
-    if result.is_empty() {
-        return Ok(Ok(None));
-    }
-    if result.ends_with(b"\n") && std::str::from_utf8(&result).is_ok() {
-        result.pop();
-    }
-    Ok(Ok(Some(result.into())))
 }
 
 /// The processes of a command, which the guard knows. Dropped, they are killed, unless the attempt is over.
@@ -307,30 +310,7 @@ async fn forward(mut stderr: ChildStderr, last_line: Arc<Mutex<String>>) {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use super::*;
-
-    fn result_of(printed: &[u8]) -> Result<Option<Bytes>, String> {
-        let mut stdout = tempfile::tempfile().unwrap();
-        stdout.write_all(printed).unwrap();
-        result(&mut stdout).unwrap()
-    }
-
-    #[test]
-    fn a_result_is_what_was_printed_without_the_newline_of_a_text() {
-        for (printed, expected) in [
-            (&b""[..], None),
-            (b"3\n", Some(&b"3"[..])),
-            (b"3", Some(b"3")),
-            (b"a\n\n", Some(b"a\n")),
-            (b"\n", Some(b"")),
-            (b"\x1f\x8b\xff\n", Some(b"\x1f\x8b\xff\n")),
-        ] {
-            assert_eq!(result_of(printed).unwrap().as_deref(), expected, "{printed:?}");
-        }
-        assert!(result_of(&vec![0; MAX_PAYLOAD + 1]).is_err());
-    }
 
     #[test]
     fn programs_are_found_by_path_and_by_name() {

@@ -1,9 +1,10 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once, and [`processes`] and [`guard`] end what it has started.
+//! [`command`] runs it once, [`output`] collects its result, and [`processes`] and [`guard`] end what it has started.
 
 mod command;
 pub(crate) mod guard;
+mod output;
 mod processes;
 mod serial;
 
