@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, CursorInfo, Error, ErrorKind, LogInfo, Names, Node, Pattern, Start, Target, parse_names,
-    parse_pattern,
+    ChannelName, CursorInfo, Error, ErrorKind, LogInfo, Names, Node, Pattern, QueueInfo, Start, Target,
+    parse_names, parse_pattern,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: args::Cursor, status: Status) -> Result<Exit> {
 async fn ls(args: args::CursorLs, status: Status) -> Result<Exit> {
     let is_list = args.place.is_empty() || Pattern::is_meant(&args.place);
     if is_list && parse_names(&args.place)?.0.is_none() && existing::missing_dir(&args.home)?.is_some() {
-        return print(&if args.json { Vec::new() } else { cursor_table(&[], |_| None) });
+        return print(&if args.json { Vec::new() } else { cursor_table(&[], |_| None, &[]) });
     }
     let node = start(&args.home, &args.place).await?;
     let (_, names) = parse_names(&args.place)?;
@@ -66,12 +66,25 @@ async fn ls(args: args::CursorLs, status: Status) -> Result<Exit> {
     let channels: BTreeMap<String, LogInfo> =
         entries.into_iter().flatten().map(|info| (info.name.to_string(), info)).collect();
     let channel = |cursor: &CursorInfo| channels.get(cursor.key.channel.as_str());
+    let groups = groups_among(&node, &args.place, &cursors).await?;
     let lines = if args.json {
-        cursors.iter().map(|cursor| json(cursor, channel(cursor)).to_string()).collect()
+        cursors.iter().map(|cursor| json(cursor, channel(cursor), &groups).to_string()).collect()
     } else {
-        cursor_table(&cursors, channel)
+        cursor_table(&cursors, channel, &groups)
     };
     unless_left_out(print(&lines)?, &unreadable)
+}
+
+/// The groups that these cursors of `place` may belong to. The node reads their jobs, so it is asked for one channel if that is enough.
+async fn groups_among(node: &Node, place: &str, cursors: &[CursorInfo]) -> Result<Vec<QueueInfo>> {
+    let Some(first) = cursors.first() else { return Ok(Vec::new()) };
+    let (remote, _) = parse_names(place)?;
+    let place = if cursors.iter().all(|cursor| cursor.key.channel == first.key.channel) {
+        Target { remote, name: first.key.channel.clone() }.to_string()
+    } else {
+        remote.map(|remote| remote.to_string()).unwrap_or_default()
+    };
+    Ok(groups(node, &place).await?)
 }
 
 /// A channel in a list, or the reason why it cannot be opened.
@@ -243,15 +256,16 @@ async fn described(node: &Node, target: &Target, cursor: &CursorInfo, as_json: b
         Err(error) if error.kind() == ErrorKind::NoChannel => None,
         Err(error) => return Err(error.into()),
     };
+    let groups = groups(node, &target.to_string()).await?;
     if as_json {
-        return Ok(vec![json(cursor, channel.as_ref()).to_string()]);
+        return Ok(vec![json(cursor, channel.as_ref(), &groups).to_string()]);
     }
     let taken = match cursor.taken {
         0 => "by no receiver".to_owned(),
         taken if taken == cursor.generation => format!("at generation {taken}"),
         taken => format!("at generation {taken}, and moved by a command since"),
     };
-    let lag = lag(cursor, channel.as_ref());
+    let lag = lag(cursor, channel.as_ref(), &groups);
     Ok(fields([
         ("cursor", cursor.key.cursor.to_string()),
         ("channel", cursor.key.channel.to_string()),
@@ -272,8 +286,8 @@ fn position(cursor: &CursorInfo) -> String {
     }
 }
 
-fn lag(cursor: &CursorInfo, channel: Option<&LogInfo>) -> Option<u64> {
-    cursor.behind(channel?)
+fn lag(cursor: &CursorInfo, channel: Option<&LogInfo>, groups: &[QueueInfo]) -> Option<u64> {
+    cursor.backlog(channel?, groups)
 }
 
 fn missed(cursor: &CursorInfo, channel: Option<&LogInfo>) -> u64 {
@@ -284,12 +298,12 @@ fn missed(cursor: &CursorInfo, channel: Option<&LogInfo>) -> u64 {
 fn state(cursor: &CursorInfo, channel: Option<&LogInfo>) -> &'static str {
     match channel {
         None => "there is no such channel",
-        Some(_) if lag(cursor, channel).is_none() => "another log: the channel was made again",
+        Some(channel) if cursor.behind(channel).is_none() => "another log: the channel was made again",
         Some(_) => "ready",
     }
 }
 
-fn json(cursor: &CursorInfo, channel: Option<&LogInfo>) -> Value {
+fn json(cursor: &CursorInfo, channel: Option<&LogInfo>, groups: &[QueueInfo]) -> Value {
     let position: Vec<Value> = cursor
         .position
         .iter()
@@ -299,7 +313,7 @@ fn json(cursor: &CursorInfo, channel: Option<&LogInfo>) -> Value {
         "channel": cursor.key.channel.as_str(),
         "cursor": cursor.key.cursor.as_str(),
         "offset": cursor.position.only().map(|position| position.offset.0),
-        "behind": lag(cursor, channel),
+        "behind": lag(cursor, channel, groups),
         "missed": missed(cursor, channel),
         "state": state(cursor, channel),
         "position": position,
@@ -313,6 +327,7 @@ fn json(cursor: &CursorInfo, channel: Option<&LogInfo>) -> Value {
 fn cursor_table<'a>(
     cursors: &[CursorInfo],
     channel: impl Fn(&CursorInfo) -> Option<&'a LogInfo>,
+    groups: &[QueueInfo],
 ) -> Vec<String> {
     let columns = [
         Column::left("CHANNEL", 7),
@@ -330,7 +345,7 @@ fn cursor_table<'a>(
             cursor.key.channel.to_string(),
             cursor.key.cursor.to_string(),
             number(cursor.position.only().map(|at| at.offset.0)),
-            number(lag(cursor, channel(cursor))),
+            number(lag(cursor, channel(cursor), groups)),
             time::rfc3339(cursor.moved) + note,
         ]
     };

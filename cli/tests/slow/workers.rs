@@ -2,6 +2,7 @@
 
 #[cfg(target_os = "linux")]
 mod deploys;
+mod figures;
 #[cfg(target_os = "linux")]
 mod lost_jobs;
 mod one_name;

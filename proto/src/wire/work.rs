@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use nom::number::complete::{le_u8, le_u16, le_u32, le_u64};
 
-use super::cursor::CursorKey;
+use super::LogInfo;
+use super::cursor::{CursorInfo, CursorKey};
 use super::params::params;
 use super::parse::{Parsed, Put, bytes8, flag, invalid, millis, name, offset, text, timestamp, zeros};
 use crate::cursor::CursorName;
@@ -246,6 +247,19 @@ impl Deref for QueueInfo {
 
     fn deref(&self) -> &GroupInfo {
         &self.group
+    }
+}
+
+impl CursorInfo {
+    /// Like [`behind`](Self::behind), but the cursor of a group is behind only by the jobs that are due and not finished. It points at the
+    /// first unfinished job, so one delayed job would make all later ones count. `groups` are sorted, as a node lists them.
+    #[must_use]
+    pub fn backlog(&self, channel: &LogInfo, groups: &[QueueInfo]) -> Option<u64> {
+        let behind = self.behind(channel)?;
+        let group =
+            groups.binary_search_by(|group| group.key.cmp(&self.key)).ok().and_then(|at| groups.get(at));
+        // A queue without a group lists one that begins at its first job, and a receiver's cursor may have that name.
+        Some(group.map_or(behind, |group| behind.min(group.open.saturating_add(group.waiting))))
     }
 }
 

@@ -131,7 +131,7 @@ fn as_text(model: &Model, node: &NodeRow, prefix: &str) -> String {
         out += &format!("\n{}", aligned(&rows.collect::<Vec<_>>(), 3));
     }
     if !model.groups().is_empty() {
-        let head = ["CHANNEL", "GROUP", "WORKERS", "OPEN", "WAITING", "DONE", "FAILED"];
+        let head = ["CHANNEL", "GROUP", "WORKERS", "OPEN", "WAITING", "DELAYED", "DONE", "FAILED"];
         let rows =
             std::iter::once(head.map(str::to_owned).to_vec()).chain(model.groups().iter().map(group_text));
         out += &format!("\n{}", aligned(&rows.collect::<Vec<_>>(), 2));
@@ -181,7 +181,7 @@ fn peer_text(row: &PeerRow, now: Timestamp) -> Vec<String> {
 
 fn group_text(group: &QueueInfo) -> Vec<String> {
     let names = [text::escaped(group.key.channel.as_str()), group.key.cursor.to_string()];
-    let numbers = [group.workers, group.open, group.waiting, group.done, group.failed];
+    let numbers = [group.workers, group.open, group.waiting, group.delayed, group.done, group.failed];
     names.into_iter().chain(numbers.map(|number| number.to_string())).collect()
 }
 

@@ -32,11 +32,11 @@ impl Lister {
         }
     }
 
-    /// All groups, or none if that takes long.
-    pub(super) async fn groups(&self, node: &Node) -> Result<Vec<QueueInfo>, Error> {
+    /// All groups, or `None` if that takes long.
+    pub(super) async fn groups(&self, node: &Node) -> Result<Option<Vec<QueueInfo>>, Error> {
         let asked = node.clone();
         let list = async move { spawn_blocking(move || asked.own_queues()).await.unwrap_or(Ok(Vec::new())) };
-        if_quick(&self.groups, list).await.unwrap_or(Ok(Vec::new()))
+        if_quick(&self.groups, list).await.transpose()
     }
 }
 

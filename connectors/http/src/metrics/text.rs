@@ -59,14 +59,18 @@ impl Snapshot {
     /// the disk is stalled, they are left out, so that the page can tell of that.
     pub(super) async fn take(node: &Node, lister: &Lister) -> Result<Snapshot, Error> {
         let status = node.own_status().await?;
-        let (infos, readers, mut groups, mut cursors) = if node.is_holder() && node.disk_stall().is_none() {
+        let (infos, readers, groups, mut cursors) = if node.is_holder() && node.disk_stall().is_none() {
             // Channels come first: their list recovers many logs at a time, and that of groups one after the other.
             let infos = lister.channels(node).await?;
             (infos, node.readers("").await?, lister.groups(node).await?, node.own_cursors().await?)
         } else {
             Default::default()
         };
-        groups.truncate(MAX_CHANNELS);
+        if groups.is_none() {
+            // Without the numbers of its group, a cursor would seem to be behind by jobs that are finished.
+            cursors.retain(|cursor| !node.has_own_group(&cursor.key));
+        }
+        let groups = groups.unwrap_or_default();
         cursors.truncate(MAX_CHANNELS);
         let all = usize::try_from(status.counters.channels().unwrap_or(0)).unwrap_or(usize::MAX);
         let omitted = all.max(infos.len()) - infos.len().min(MAX_CHANNELS);
@@ -200,18 +204,18 @@ impl Snapshot {
 impl Snapshot {
     /// These also count while no receiver runs.
     fn cursors(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let behind = "Records after the cursor that its receiver can still get.";
+        let behind = "Records after the cursor that its receiver can still get; for a group, jobs that are due and not finished.";
         let missed = "Records that were deleted before the cursor had passed them.";
-        type Value = fn(&CursorInfo, &LogInfo) -> Option<u64>;
+        type Value = fn(&CursorInfo, &LogInfo, &[QueueInfo]) -> Option<u64>;
         let metrics: [(&str, &str, Value); 2] = [
-            ("cursor_behind_records", behind, CursorInfo::behind),
-            ("cursor_missed_records", missed, |cursor, channel| Some(cursor.missed(channel))),
+            ("cursor_behind_records", behind, CursorInfo::backlog),
+            ("cursor_missed_records", missed, |cursor, channel, _| Some(cursor.missed(channel))),
         ];
         for (name, help, value) in metrics {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for Channel { info, cursors, .. } in &self.channels {
                 for cursor in cursors {
-                    let Some(value) = value(cursor, info) else { continue };
+                    let Some(value) = value(cursor, info, &self.groups) else { continue };
                     let labels = [("channel", info.name.as_str()), ("cursor", cursor.key.cursor.as_str())];
                     ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
                 }
@@ -242,7 +246,7 @@ impl Snapshot {
         metric: impl Fn(&QueueInfo) -> Option<M>,
     ) -> fmt::Result {
         let mut family = encoder.encode_descriptor(name, help, unit.as_ref(), kind)?;
-        for group in &self.groups {
+        for group in self.groups.iter().take(MAX_CHANNELS) {
             if let Some(metric) = metric(group) {
                 let labels = [("channel", group.key.channel.as_str()), ("group", group.key.cursor.as_str())];
                 metric.encode(family.encode_family(&labels)?)?;
