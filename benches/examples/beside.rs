@@ -1,4 +1,4 @@
-//! Compares the rates of plain records, of patterns and of awaited writes with those of a release, and appends with batches.
+//! Compares the rates of plain records, of patterns, of awaited writes and of jobs with those of a release, and appends with batches.
 //! `benches/beside` builds it with that release; otherwise this build stands on both sides, which shows the noise.
 
 use std::error::Error;
@@ -23,6 +23,9 @@ const WRITERS: u32 = 64;
 const WRITES: u32 = 1000;
 /// Each of these opens and closes up to 10,000 channels.
 const AWAITED_ROUNDS: usize = 15;
+/// The jobs of one round, and its calls.
+const JOBS: u32 = 50_000;
+const CALLS: u32 = 320;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Runs `$body` with a sender into a new channel, another node, and the channel's address.
@@ -120,6 +123,47 @@ macro_rules! awaited {
     }};
 }
 
+/// The rates of jobs without and with a result, and of stored calls by one caller and by 16. The worker is connected by TCP.
+macro_rules! jobs {
+    ($netchan:ident) => {
+        with_channel!($netchan, false, |sender, other, target| {
+            let worker = other.worker(&target).open().await?;
+            let mut rates = [0.0; 4];
+            for (index, has_result) in [(0, false), (1, true)] {
+                let began = Instant::now();
+                for _ in 0..JOBS {
+                    sender.send(RECORD).await?;
+                }
+                let mut answers = Vec::new();
+                for _ in 0..JOBS {
+                    let job = worker.next().await?.ok_or("sealed")?;
+                    answers.push(if has_result { job.done_with(RECORD) } else { job.done() });
+                }
+                for answer in answers {
+                    answer.await?;
+                }
+                rates[index] = rate(JOBS, began);
+            }
+            tokio::spawn(worker.run(16, |job| async move { Ok::<_, String>(job.payload.clone()) }));
+            for (index, count) in [(2, 1), (3, 16)] {
+                let began = Instant::now();
+                let mut callers = JoinSet::new();
+                for sender in std::iter::repeat_n(sender.clone(), count) {
+                    callers.spawn(async move {
+                        for _ in 0..CALLS {
+                            sender.call(RECORD).await?;
+                        }
+                        Ok::<(), $netchan::Error>(())
+                    });
+                }
+                callers.join_all().await.into_iter().collect::<Result<(), _>>()?;
+                rates[index] = rate(CALLS * count as u32, began);
+            }
+            rates
+        })
+    };
+}
+
 /// Returns a directory with the channels for a pattern. The release writes them, so that both sides can read them.
 async fn matches() -> Outcome<tempfile::TempDir> {
     let dir = tempfile::tempdir()?;
@@ -163,11 +207,10 @@ async fn compare<const N: usize>(
         });
     }
     for (index, name) in names.into_iter().enumerate() {
-        let [ours, theirs] =
-            [0, 1].map(|side| quartiles(rounds.iter().map(|round| round[side][index]))[1] / 1e6);
+        let [ours, theirs] = [0, 1].map(|side| quartiles(rounds.iter().map(|round| round[side][index]))[1]);
         let [low, median, high] = quartiles(rounds.iter().map(|[ours, theirs]| ours[index] / theirs[index]));
         println!(
-            "{place}, {name}: {ours:.3} and {theirs:.3} M records/s, ratio {median:.2} (quartiles {low:.2} to {high:.2})"
+            "{place}, {name}: {ours:.0} and {theirs:.0} records/s, ratio {median:.2} (quartiles {low:.2} to {high:.2})"
         );
     }
     Ok(())
@@ -200,6 +243,11 @@ async fn main() -> Outcome<()> {
         let ours = async || pattern!(netchan_tokio, our_dir);
         let theirs = async || pattern!(released, their_dir);
         compare("pattern", ROUNDS, [&format!("{MATCHES} channels")], ours, theirs).await?;
+    }
+    if "jobs".starts_with(&wanted) {
+        let names = ["without results", "with results", "calls of one caller", "calls of 16 callers"];
+        compare("jobs", AWAITED_ROUNDS, names, async || jobs!(netchan_tokio), async || jobs!(released))
+            .await?;
     }
     for channels in [1, 100, 10_000].into_iter().filter(|_| "awaited".starts_with(&wanted)) {
         let [our_dir, their_dir] = [tempfile::tempdir()?, tempfile::tempdir()?];

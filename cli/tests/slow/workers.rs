@@ -326,6 +326,26 @@ fn results_of_calls_are_printed_in_the_order_of_the_lines() {
     assert_eq!(info(&dir, "sums")["next"], 7, "jobs in memory are not stored");
 }
 
+/// NC-WRK-120
+#[test]
+fn the_results_that_a_killed_call_has_not_printed_are_stored() {
+    let dir = TestDir::new();
+    let _node = dir.serve("");
+    dir.run("create sums").success();
+    let _worker = work(
+        &dir,
+        "sums -j 2",
+        "read n; until [ $n = 2 ] || [ -e go ]; do sleep 0.1; done; touch $n; echo $n",
+    );
+    fs::write(dir.path("jobs"), "1\n2\n").unwrap();
+    let calling = dir.spawn("call sums jobs -j 2");
+    wait_until("the second job to be done", || exists(&dir, "2"));
+    drop(calling);
+    fs::write(dir.path("go"), "").unwrap();
+    let results = dir.run("recv sums.results --from earliest --count 2 --wait 60s").success().lines();
+    assert_eq!(BTreeSet::from_iter(results), ["1", "2"].map(String::from).into());
+}
+
 #[test]
 fn calls_take_the_inputs_of_send_and_give_up_after_a_time() {
     let dir = TestDir::new();

@@ -2,7 +2,6 @@
 
 use super::jobs::{HANDLER, finish_jobs, left_by, new_jobs};
 use super::{Use, of};
-use crate::kinds::Kind;
 use crate::model::Record;
 use crate::world::{End, Outcome, World, print_lines, sorted};
 
@@ -75,7 +74,8 @@ fn sudden_shortage(world: &mut World) -> Outcome {
 
 /// No command that covers a channel succeeds while that cannot be opened, and `x` stays readable.
 fn unreadable(world: &mut World) -> Outcome {
-    if world.kind == Kind::Offloaded {
+    // An earlier use may have given the node a bucket.
+    if world.shell.run("[[ $OPTIONS = *--bucket* ]]").code == 0 {
         return Err(End::Senseless("the bucket has another copy of each segment"));
     }
     world.must(
