@@ -12,12 +12,13 @@ pub(super) const USES: &[Use] = &[
 /// Runs a line that covers the channel, after which `print` prints what it has delivered. If it fails, it must say one of `causes`.
 fn is_whole_or_named(world: &mut World, line: &str, print: &str, causes: &[&str]) -> Outcome {
     let said = world.shell.run(line);
+    let reports_truncation = world.model.is_truncated && said.stderr.contains("are gone");
     match said.code {
-        0 => {
+        1 | 3 if causes.iter().any(|cause| said.stderr.contains(cause)) => Ok(()),
+        code if code == 0 || (code == 3 && reports_truncation) => {
             let seen = records_in(&(said.stdout + &world.must(print)?));
             world.expect_all(line, &seen)
         }
-        1 | 3 if causes.iter().any(|cause| said.stderr.contains(cause)) => Ok(()),
         code => world.wrong(format_args!("{line}: exit code {code}: {}", said.stderr)),
     }
 }
