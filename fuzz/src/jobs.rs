@@ -83,7 +83,8 @@ pub fn group(data: &[u8]) {
                     let answer = match step >> 4 {
                         0..=9 => Answer::Done,
                         10 | 11 => Answer::Failed(String::new()),
-                        12 | 13 => Answer::Later(Duration::from_secs(1)),
+                        12 => Answer::Later(Duration::from_secs(1)),
+                        13 => Answer::Postponed(Duration::from_secs(1)),
                         _ => Answer::Returned,
                     };
                     assert!(group.answer(worker, number, 0, answer, now));

@@ -213,6 +213,63 @@ async fn jobs_of_a_new_variant_wait_for_the_upgrade_but_not_for_ever() {
     }
 }
 
+/// NC-WRK-140, NC-WRK-141
+#[tokio::test(start_paused = true)]
+async fn later_inside_run_uses_no_attempt_and_does_not_lengthen_the_retry_delay() {
+    let node = node_with(1).await;
+    let worker = node.worker("jobs").follow(false).open().await.unwrap();
+    let (began, (seen, all)) = (Instant::now(), std::sync::mpsc::channel());
+    let ran = worker.run(1, move |job| {
+        seen.send((job.attempt(), job.failures())).unwrap();
+        async move {
+            if job.attempt() > 4 {
+                return Err("down");
+            }
+            job.later(60 * SECOND).await.unwrap();
+            Ok("ignored")
+        }
+    });
+    ran.await.unwrap();
+    let expected = [(1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 1), (7, 2), (8, 3), (9, 4)];
+    assert_eq!(all.try_iter().collect::<Vec<_>>(), expected);
+    assert!((247..255).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    assert_eq!(done_and_dead(&node).await, (0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_has_waited_for_an_upgrade_or_was_put_off_by_a_typed_run_has_all_its_attempts() {
+    let node = node_with(0).await;
+    node.sender("jobs").typed::<u8>().open().await.unwrap().send(&7).await.unwrap();
+    let old = node.worker("jobs").typed::<bool>().wait_for_upgrade(600 * SECOND).open().await.unwrap();
+    let (stopper, running) = (old.stopper(), tokio::spawn(old.run(1, |_| take(SECOND))));
+    sleep(100 * SECOND).await;
+    stopper.stop();
+    running.await.unwrap().unwrap();
+    let new = node.worker("jobs").typed::<u8>().attempts(2).follow(false).open().await.unwrap();
+    let ran = new.run(1, |job| async move {
+        if job.attempt() < 20 {
+            job.later(SECOND).await.unwrap();
+        }
+        if job.failures() == 0 { Err("once") } else { Ok(job.attempt()) }
+    });
+    ran.await.unwrap();
+    assert_eq!(done_and_dead(&node).await, (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_worker_does_not_lag_by_the_jobs_that_others_have_done() {
+    let node = node_with(1).await;
+    let busy = node.worker("jobs").open().await.unwrap();
+    let _long = busy.next().await.unwrap().unwrap();
+    node.sender("jobs").open().await.unwrap().append(["job"; 10]).await.unwrap();
+    let other = node.worker("jobs").open().await.unwrap();
+    for _ in 0..10 {
+        other.next().await.unwrap().unwrap().done().await.unwrap();
+    }
+    let readers = node.readers("").await.unwrap().readers;
+    assert_eq!(readers.iter().filter_map(|reader| reader.lag()).collect::<Vec<_>>(), [0, 0]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_reason_of_a_panic_has_its_message() {
     let node = node_with(2).await;

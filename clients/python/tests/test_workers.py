@@ -26,6 +26,18 @@ def test_workers_share_the_jobs(api, target, assign):
         assert [result.payload for result in results if result.key == b"7"] == numbers(7, 200, 20)
 
 
+def test_a_postponed_job_keeps_all_its_attempts(api, target):
+    def handle(job):
+        seen.append((job.attempt, job.failures))
+        raise netchan.Later(0) if job.attempt <= 4 else OSError
+
+    seen = []
+    fill(target, ["job"], seal=True)
+    api.Worker(target, attempts=3, retry_delay=0.01).run(handle)
+    assert seen == [(1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 1), (7, 2)]
+    assert [job.header("attempts") for job in read(f"{target}.dead")] == [b"3"]
+
+
 def test_a_handler_fails_rejects_and_postpones_jobs(api, target):
     def handle(job):
         match job.payload:

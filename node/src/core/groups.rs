@@ -370,6 +370,12 @@ impl JobGroup {
         lock(&self.state).group.reject(worker, number, attempt);
     }
 
+    /// How many of the earlier attempts at a job have not failed.
+    pub(crate) fn excused(&self, job: Assigned) -> u32 {
+        // Most jobs have no earlier one, and are spared the lock.
+        if job.attempt > 1 { lock(&self.state).group.excused(job.number) } else { 0 }
+    }
+
     /// Encodes a job that is not stored.
     pub(crate) fn encode_call(&self, job: Assigned, messages: &mut Vec<u8>) {
         lock(&self.state).encode_call(job, messages);
@@ -632,7 +638,7 @@ impl State {
         // Cancelled since it was assigned: its worker never sees it.
         if let Some(record) = self.callers.record(job.number) {
             let record_ref: RecordRef<'_> = record.as_ref();
-            JobMessage::put_job(job.number, job.attempt, record.timestamp, &record_ref, messages);
+            JobMessage::put_job(job, self.group.excused(job.number), record.timestamp, &record_ref, messages);
         }
     }
 }

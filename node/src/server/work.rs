@@ -144,7 +144,7 @@ impl WorkOrder {
                         continue;
                     }
                     let time = record.timestamp;
-                    JobMessage::put_job(job.number, job.attempt, time, &record.as_ref(), messages);
+                    JobMessage::put_job(job, group.excused(job), time, &record.as_ref(), messages);
                     continue;
                 }
                 Err(LogError::Trimmed { to, .. }) => {

@@ -274,7 +274,7 @@ impl WorkStream {
         };
         let log = group.log();
         shared.connection.opened(self.id(), &opened(log, group.next(), &shared.node));
-        self.listed.progress().start(log, group.next());
+        self.listed.progress().start_in(&group);
         self.state = State::Working(Box::new(Working {
             group,
             worker,
@@ -319,7 +319,6 @@ impl WorkStream {
             working.settled = settled;
             self.flow.push(&JobMessage::Settled(settled));
         }
-        self.listed.progress().set_offset(working.group.next());
         self.ready.set();
         Ok(Step::Moved)
     }
@@ -410,6 +409,9 @@ impl Working {
                 Ok(Some(JobMessage::Failed(number, attempt, why))) => (number, attempt, Answer::Failed(why)),
                 Ok(Some(JobMessage::Later(number, attempt, delay))) => {
                     (number, attempt, Answer::Later(delay))
+                }
+                Ok(Some(JobMessage::Postponed(number, attempt, delay))) => {
+                    (number, attempt, Answer::Postponed(delay))
                 }
                 Ok(Some(JobMessage::Returned(number, attempt))) => (number, attempt, Answer::Returned),
                 other => {

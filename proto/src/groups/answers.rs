@@ -64,7 +64,10 @@ impl Group {
                 self.finish(number);
             }
             Answer::Failed(reason) => self.fail(number, self.workers.max_attempts(worker), reason.clone()),
-            Answer::Later(delay) => {
+            Answer::Later(delay) | Answer::Postponed(delay) => {
+                if let Some(job) = self.jobs.get_mut(&number) {
+                    job.has_failed = matches!(answer, Answer::Later(_));
+                }
                 self.release(number);
                 self.set_delayed(number, now.plus(*delay));
             }

@@ -64,7 +64,10 @@ impl Group {
     fn hold(&mut self, worker: WorkerId, number: u64, now: Instant) -> Option<Assigned> {
         let (max_attempts, holds_any) = (self.workers.max_attempts(worker), self.holds_any(worker));
         let job = self.jobs.get_mut(&number)?;
-        let attempts_left = (max_attempts > 0).then(|| max_attempts.saturating_sub(job.attempts));
+        // A worker without a limit is not told of losses. The one for HTTP is lost with its node, through no fault of its jobs.
+        let has_failed = job.has_failed || (job.loss.is_some() && max_attempts > 0);
+        let failures = job.failures.saturating_add(has_failed.into());
+        let attempts_left = (max_attempts > 0).then(|| max_attempts.saturating_sub(failures));
         if job.loss == Some(Loss::Alone) && attempts_left == Some(0) {
             self.fail(number, max_attempts, LOST.to_owned());
             return None;
@@ -78,7 +81,10 @@ impl Group {
             self.note(number);
             return None;
         }
-        (job.loss, job.has_neighbours) = (None, holds_any);
+        job.failures = failures;
+        job.has_failed = false;
+        job.loss = None;
+        job.has_neighbours = holds_any;
         job.holder = self.workers.get(worker).and_then(Worker::number);
         job.attempts = job.attempts.saturating_add(1);
         job.state = State::Held { by: worker, since: now, until: None };
@@ -88,6 +94,12 @@ impl Group {
         self.begin_queued(worker, now);
         self.note(number);
         Some(Assigned { number, attempt })
+    }
+
+    /// How many of the earlier attempts at a job that is held have not failed.
+    #[must_use]
+    pub fn excused(&self, number: u64) -> u32 {
+        self.jobs.get(&number).map_or(0, |job| job.attempts.saturating_sub(1).saturating_sub(job.failures))
     }
 
     /// `worker` is about to hold another job.

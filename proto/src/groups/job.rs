@@ -27,6 +27,11 @@ pub(super) enum State {
 pub(super) struct Job {
     /// The number of times that it was handed out.
     pub(super) attempts: u32,
+    /// How many attempts before the last one have failed. The last one is added only with the next, since its worker may come back and
+    /// keep the job, or repeat its answer.
+    pub(super) failures: u32,
+    /// Its worker has said that the last attempt has failed.
+    pub(super) has_failed: bool,
     /// The hash of its key, if that is known.
     pub(super) key: Option<u64>,
     pub(super) state: State,
@@ -46,6 +51,8 @@ impl Job {
     pub(super) fn new(key: Option<u64>, before: Open) -> Job {
         Job {
             attempts: before.attempts,
+            failures: before.failures,
+            has_failed: before.has_failed,
             key,
             state: State::Behind,
             loss: before.loss,
@@ -64,7 +71,11 @@ impl Job {
     /// The part of it that is stored. A node that crashes loses its workers.
     pub(super) fn open(&self) -> Open {
         if self.is_waiting {
-            return Open { attempts: self.attempts.saturating_sub(1), loss: None, until: None };
+            return Open {
+                attempts: self.attempts.saturating_sub(1),
+                failures: self.failures,
+                ..Open::default()
+            };
         }
         let (loss, until) = match self.state {
             State::Held { until, .. } => (until.map(|_| self.loss_now()), None),
@@ -72,6 +83,6 @@ impl Job {
             State::Delayed(until) | State::Lost(until) => (self.loss, Some(until)),
             State::Ready | State::Behind => (self.loss, None),
         };
-        Open { attempts: self.attempts, loss, until }
+        Open { attempts: self.attempts, failures: self.failures, has_failed: self.has_failed, loss, until }
     }
 }

@@ -161,6 +161,9 @@ impl Group {
         if let Some(job) = self.jobs.get_mut(&number) {
             (job.state, job.loss) = (State::Held { by: worker, since: now, until: None }, None);
             (job.holder, job.has_neighbours) = (its_number, holds_any);
+            // An answer that it repeats counts once.
+            job.has_failed = false;
+            job.failures = job.failures.min(attempt - 1);
             job.key.and_then(|key| self.fences.remove(&key));
         }
         true

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
+use super::Assigned;
 use crate::batch::record::{NO_KEY, Record, RecordRef, Tags};
 use crate::limits::{MAX_HEADERS, MAX_KEY, MAX_PAYLOAD, MAX_REASON};
 use crate::types::{Offset, Timestamp};
@@ -16,6 +17,8 @@ use crate::wire::cut;
 pub const MESSAGE_PREFIX: usize = 36;
 /// Bytes of the longest message.
 pub const MAX_MESSAGE: usize = MESSAGE_PREFIX + MAX_KEY + MAX_HEADERS + MAX_PAYLOAD;
+/// The payload that makes Later a [`JobMessage::Postponed`].
+const POSTPONED: &[u8] = &[1];
 
 /// A message on a stream of jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +45,7 @@ pub enum JobMessage {
     Result(Record),
     /// Worker: this attempt at the job has failed, for this reason.
     Failed(u64, u32, String),
-    /// Worker: this attempt is over; hand the job out again after this time.
+    /// Worker: this attempt has failed; hand the job out again after this time.
     Later(u64, u32, Duration),
     /// Worker: this attempt was not begun; hand the job out again, without counting it.
     Returned(u64, u32),
@@ -100,6 +103,12 @@ pub enum JobMessage {
     /// Worker: this attempt at the job has failed, for this reason, and no other is to follow. Older nodes take it for
     /// [`Failed`](JobMessage::Failed).
     Rejected(u64, u32, String),
+    /// Worker: this attempt is over, and has not failed; hand the job out again after this time. Older nodes take it for
+    /// [`Later`](JobMessage::Later).
+    Postponed(u64, u32, Duration),
+    /// Node to worker, right before a job: so many of its earlier attempts have not failed. Older workers take it
+    /// for a [`Settled`](JobMessage::Settled) without effect.
+    Excused(u32),
     /// Caller: its program has the result of this stored call. Older nodes take it for [`Cancel`](JobMessage::Cancel).
     Taken(u64),
 }
@@ -157,6 +166,14 @@ impl JobMessage {
                 let time = Timestamp(i64::from(*attempt));
                 Fields { detail: to_millis(*delay), time, ..Fields::new(19, *number) }
             }
+            JobMessage::Postponed(number, attempt, delay) => {
+                let time = Timestamp(i64::from(*attempt));
+                let record = RecordRef { payload: POSTPONED, ..RecordRef::default() };
+                Fields { detail: to_millis(*delay), time, record, ..Fields::new(19, *number) }
+            }
+            JobMessage::Excused(count) => {
+                Fields { detail: 3, time: Timestamp((*count).into()), ..Fields::new(2, 0) }
+            }
             JobMessage::Returned(number, attempt) => Fields { detail: *attempt, ..Fields::new(20, *number) },
             JobMessage::Working(number, attempt) => Fields { detail: *attempt, ..Fields::new(21, *number) },
             JobMessage::Waiting(number) => Fields { time: Timestamp(1), ..Fields::new(21, *number) },
@@ -199,15 +216,19 @@ impl JobMessage {
             | JobMessage::Failed(number, ..)
             | JobMessage::Rejected(number, ..)
             | JobMessage::Later(number, ..)
+            | JobMessage::Postponed(number, ..)
             | JobMessage::Returned(number, _) => Some(*number),
             JobMessage::Result(record) => Some(record.offset.0),
             _ => None,
         }
     }
 
-    /// Appends a [`JobMessage::Job`] without owning its record.
-    pub fn put_job(number: u64, attempt: u32, time: Timestamp, record: &RecordRef<'_>, out: &mut Vec<u8>) {
-        put_message(1, attempt, number, time, record, out);
+    /// Appends a [`JobMessage::Job`] without owning its record, after [`JobMessage::Excused`] if `excused` is not 0.
+    pub fn put_job(job: Assigned, excused: u32, time: Timestamp, record: &RecordRef<'_>, out: &mut Vec<u8>) {
+        if excused > 0 {
+            JobMessage::Excused(excused).put(out);
+        }
+        put_message(1, job.attempt, job.number, time, record, out);
     }
 
     fn parse(mut bytes: Bytes) -> Result<JobMessage, MessageError> {
@@ -230,6 +251,7 @@ impl JobMessage {
         let delay = Duration::from_millis(detail.into());
         Ok(match kind {
             1 => JobMessage::Job { attempt: detail, record },
+            2 if number == 0 && detail == 3 => JobMessage::Excused(u32::try_from(time.0).unwrap_or(0)),
             2 => JobMessage::Settled(number),
             3 => JobMessage::Late(number, time.0.cast_unsigned()),
             4 => JobMessage::Gone(number, time.0.cast_unsigned()),
@@ -237,6 +259,9 @@ impl JobMessage {
             17 => JobMessage::Result(record),
             18 if time.0 == 1 => JobMessage::Rejected(number, detail, text(&record.payload)),
             18 => JobMessage::Failed(number, detail, text(&record.payload)),
+            19 if record.payload == POSTPONED => {
+                JobMessage::Postponed(number, u32::try_from(time.0).unwrap_or(0), delay)
+            }
             19 => JobMessage::Later(number, u32::try_from(time.0).unwrap_or(0), delay),
             20 => JobMessage::Returned(number, detail),
             21 if time.0 == 1 && detail == 0 => JobMessage::Waiting(number),

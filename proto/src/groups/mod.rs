@@ -68,8 +68,10 @@ pub enum Answer {
     Done,
     /// It has failed, for this reason.
     Failed(String),
-    /// It is to be handed out again after this time.
+    /// It has failed, and is to be handed out again after this time, also if that was its last attempt.
     Later(Duration),
+    /// It has not failed, and is to be handed out again after this time.
+    Postponed(Duration),
     /// It was not begun.
     Returned,
 }
@@ -79,7 +81,7 @@ pub enum Answer {
 pub struct Dead {
     /// Its number.
     pub number: u64,
-    /// How often it was handed out.
+    /// How many attempts have failed.
     pub attempts: u32,
     /// Why the last attempt failed.
     pub reason: String,

@@ -23,6 +23,10 @@ pub(super) enum Loss {
 pub(super) struct Open {
     /// How often it was handed out.
     pub(super) attempts: u32,
+    /// How many attempts before the last one have failed.
+    pub(super) failures: u32,
+    /// Its worker has said that the last attempt has failed. Never set together with `loss`.
+    pub(super) has_failed: bool,
     /// Set if the last attempt has begun, and has no answer.
     pub(super) loss: Option<Loss>,
     /// It is not to be handed out before this.

@@ -31,15 +31,45 @@ pub struct RestoredAt {
 struct Run {
     from: u64,
     end: u64,
-    attempts: u32,
+    attempts: Attempts,
     /// Milliseconds until they are handed out. 0: their last attempt has begun, or there was none.
     delay: u64,
+}
+
+/// The attempts at a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Attempts {
+    count: u32,
+    /// How many before the last one have failed.
+    failures: u32,
+    /// The last one has failed, or may have.
+    has_failed: bool,
+}
+
+impl Attempts {
+    /// A run means this unless it says otherwise.
+    fn all_failed(count: u32) -> Attempts {
+        Attempts { count, failures: count.saturating_sub(1), has_failed: count > 0 }
+    }
+
+    /// The value of the note [`FAILURES`], if a run needs one.
+    fn note(self) -> Option<u64> {
+        (self != Attempts::all_failed(self.count))
+            .then(|| u64::from(self.failures) << 1 | u64::from(self.has_failed))
+    }
+
+    fn noted(count: u32, note: Option<u64>) -> Attempts {
+        let Some(note) = note else { return Attempts::all_failed(count) };
+        Attempts { count, failures: u32::try_from(note >> 1).unwrap_or(count), has_failed: note & 1 == 1 }
+    }
 }
 
 /// The delay of records that are ready, and were handed out before.
 const READY: u64 = 1;
 /// The delay of records whose last attempt has begun beside other jobs.
 const SHARED: u64 = 2;
+/// The attempts at the next run, if not all have failed.
+const FAILURES: u32 = 5;
 
 impl Group {
     /// What has to survive a restart, besides the [position](Self::position). `wall` is the time by the clock.
@@ -52,13 +82,14 @@ impl Group {
             put(number, &mut out);
         }
         let mut last: Option<Run> = None;
-        for (range, Open { attempts, loss, until }) in self.open.runs() {
+        for (range, Open { attempts, failures, has_failed, loss, until }) in self.open.runs() {
             let delay = match until {
                 _ if loss == Some(Loss::Alone) || attempts == 0 => 0,
                 _ if loss == Some(Loss::Shared) => SHARED,
                 Some(until) => millis_until(until, now),
                 None => READY,
             };
+            let attempts = Attempts { count: attempts, failures, has_failed: has_failed || loss.is_some() };
             match &mut last {
                 // They are to be handed out at almost the same time.
                 Some(run) if run.end == range.start && (run.attempts, run.delay) == (attempts, delay) => {
@@ -101,6 +132,7 @@ impl Group {
         let mut end = self.next;
         self.seen = end.checked_add(take(&mut bytes)?).filter(|seen| *seen < UNSTORED)?;
         (self.done, self.failed) = (take(&mut bytes)?, take(&mut bytes)?);
+        let mut exception = None;
         while !bytes.is_empty() {
             let from = end.checked_add(take(&mut bytes)?)?;
             end = from.checked_add(take(&mut bytes)?)?;
@@ -109,13 +141,19 @@ impl Group {
             if end > self.seen {
                 return None;
             }
+            if from == end {
+                exception = (attempts == FAILURES).then_some(delay);
+                continue;
+            }
             let loss = match (attempts, delay) {
                 (1.., 0) => Some(Loss::Alone),
                 (1.., SHARED) => Some(Loss::Shared),
                 _ => None,
             };
             let until = (attempts > 0).then(|| until(delay));
-            self.open.set(from..end, Open { attempts, loss, until });
+            let Attempts { failures, has_failed, .. } = Attempts::noted(attempts, exception.take());
+            let has_failed = has_failed && loss.is_none() && attempts > 0;
+            self.open.set(from..end, Open { attempts, failures, has_failed, loss, until });
         }
         Some(())
     }
@@ -123,7 +161,12 @@ impl Group {
 
 fn put_run(run: Option<Run>, before: &mut u64, out: &mut Vec<u8>) {
     if let Some(Run { from, end, attempts, delay }) = run {
-        for number in [from - *before, end - from, attempts.into(), delay] {
+        if let Some(note) = attempts.note() {
+            for number in [0, 0, FAILURES.into(), note] {
+                put(number, out);
+            }
+        }
+        for number in [from - *before, end - from, attempts.count.into(), delay] {
             put(number, out);
         }
         *before = end;

@@ -113,11 +113,13 @@ impl Group {
     pub(super) fn fail(&mut self, number: u64, max_attempts: u32, reason: String) {
         self.release(number);
         let Some(job) = self.jobs.get_mut(&number) else { return };
-        if !job.is_rejected && (max_attempts == 0 || job.attempts < max_attempts) {
+        let attempts = job.failures.saturating_add(1);
+        if !job.is_rejected && (max_attempts == 0 || attempts < max_attempts) {
+            job.has_failed = job.loss.is_none();
             return self.set_ready(number);
         }
         job.state = State::Dead;
-        self.dead.push_back(Dead { number, attempts: job.attempts, reason });
+        self.dead.push_back(Dead { number, attempts, reason });
         self.note(number);
     }
 

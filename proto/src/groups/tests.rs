@@ -1,3 +1,4 @@
+mod attempts;
 mod backlog;
 mod lost;
 mod random;
@@ -556,7 +557,7 @@ fn only_what_a_lost_worker_had_begun_has_failed() {
         let dead: Vec<u64> = std::iter::from_fn(|| group.take_dead()).map(|dead| dead.number).collect();
         assert_eq!(dead, [2, 3]);
         assert!(group.answer(b, 4, 0, Answer::Failed(String::new()), after(10)));
-        assert_eq!(group.take_dead().map(|dead| (dead.number, dead.attempts)), Some((4, 2)));
+        assert_eq!(group.take_dead().map(|dead| (dead.number, dead.attempts)), Some((4, 1)));
     }
 }
 

@@ -49,6 +49,9 @@ fn message() -> impl Strategy<Value = JobMessage> {
             .prop_map(|(number, attempt, delay)| JobMessage::Later(number, attempt, delay)),
         (number(), any::<u32>()).prop_map(|(job, attempt)| JobMessage::Returned(job, attempt)),
         (number(), any::<u32>()).prop_map(|(job, attempt)| JobMessage::Working(job, attempt)),
+        (number(), any::<u32>(), time())
+            .prop_map(|(number, attempt, delay)| JobMessage::Postponed(number, attempt, delay)),
+        any::<u32>().prop_map(JobMessage::Excused),
         number().prop_map(JobMessage::Waiting),
         number().prop_map(JobMessage::Room),
         Just(JobMessage::Drain),

@@ -289,7 +289,7 @@ impl Working {
     async fn work_on(&self, job: Job, slot: OwnedSemaphorePermit) -> Option<bool> {
         let name = &job.channel().clone();
         let place = job.holder().map(|holder| format!(" on {holder}")).unwrap_or_default();
-        let attempt = job.attempt();
+        let attempt = job.failures().saturating_add(1);
         let which = match job.offset {
             offset if offset.0 < UNSTORED => format!("the job at offset {offset}"),
             _ => "a job that is not stored".to_owned(),

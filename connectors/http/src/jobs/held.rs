@@ -34,8 +34,9 @@ impl Held {
                 job.done_with(RecordRef { payload: string.as_deref().unwrap_or(result.payload), ..result })
             }
             Outcome::Retry { reason, .. } if self.is_last_attempt => job.give_up(reason),
-            Outcome::Retry { delay: Some(delay), .. } => job.later(delay),
+            Outcome::Retry { delay: Some(delay), .. } => job.retry_after(delay),
             Outcome::Retry { reason, .. } => job.failed(reason),
+            Outcome::Later(delay) => job.later(delay),
             Outcome::Reject { reason } => job.give_up(reason),
             Outcome::Return => job.give_back(),
         }
@@ -43,11 +44,13 @@ impl Held {
 
     /// The attempt has failed without an answer. That makes the job dead only if no other job can have been the cause (NC-WRK-084).
     pub(super) fn expire(self) {
-        let is_to_blame = self.is_last_attempt && self.is_alone && !self.job.is_lost();
-        if is_to_blame {
+        if self.job.is_lost() {
+            // The node has stalled, which is no failure of the job.
+            drop(self.job.later(Duration::ZERO));
+        } else if self.is_last_attempt && self.is_alone {
             drop(self.job.give_up("the lease was over"));
         } else {
-            drop(self.job.later(Duration::ZERO));
+            drop(self.job.retry_after(Duration::ZERO));
         }
     }
 

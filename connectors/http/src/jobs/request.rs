@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use hyper::http::request::Parts;
+use netchan::workers::Job;
 use netchan::{AsRecord, CursorName, NewRecord};
 use netchan_formats::json;
 use serde::de::Visitor;
@@ -50,9 +51,9 @@ pub(crate) struct Take {
 }
 
 impl Take {
-    /// Returns true if a job is dead when this attempt fails.
-    pub(super) fn is_last(&self, attempt: u32) -> bool {
-        self.attempts > 0 && attempt >= self.attempts
+    /// Returns true if the job is dead when this attempt fails.
+    pub(super) fn is_last(&self, job: &Job) -> bool {
+        self.attempts > 0 && job.failures() >= self.attempts - 1
     }
 
     pub(crate) fn parse(request: &Parts) -> Result<Take, Refusal> {
@@ -92,6 +93,7 @@ pub(super) enum Action {
 pub(super) enum Outcome {
     Done(Option<NewRecord>),
     Retry { reason: String, delay: Option<Duration> },
+    Later(Duration),
     Reject { reason: String },
     Return,
 }
@@ -186,10 +188,18 @@ impl Fields<'_> {
                 let delay = seconds("delay", self.delay.take(), DELAYS)?;
                 Action::Settle(Outcome::Retry { reason: reason(), delay })
             }
+            "later" => {
+                let delay = seconds("delay", self.delay.take(), DELAYS)?;
+                let missing = || Refusal::wrong("delay", "the action later needs one");
+                Action::Settle(Outcome::Later(delay.ok_or_else(missing)?))
+            }
             "reject" => Action::Settle(Outcome::Reject { reason: reason() }),
             "return" => Action::Settle(Outcome::Return),
             _ => {
-                return Err(Refusal::wrong("action", "it must be done, retry, reject, return or renew"));
+                return Err(Refusal::wrong(
+                    "action",
+                    "it must be done, retry, later, reject, return or renew",
+                ));
             }
         };
         let unused = [

@@ -120,6 +120,7 @@ struct Handed {
     receipt: String,
     channel: ChannelName,
     attempt: u32,
+    failures: u32,
     record: Record,
 }
 
@@ -140,22 +141,24 @@ fn hand_out(
         let record = (*job).clone();
         let channel = job.channel().clone();
         let attempt = job.attempt();
+        let failures = job.failures();
+        let is_last_attempt = take.is_last(&job);
         let len = worker::len(&job);
-        let held = Held { job, worker: Arc::clone(worker), is_last_attempt: take.is_last(attempt), is_alone };
+        let held = Held { job, worker: Arc::clone(worker), is_last_attempt, is_alone };
         // The lease begins before the response is sent, so a job whose response is lost comes again.
         let receipt = table.insert(&call.name, held, len, take.lease);
-        handed.push(Handed { receipt, channel, attempt, record });
+        handed.push(Handed { receipt, channel, attempt, failures, record });
     }
     // Encoding large jobs takes too long for a lock that all clients need.
     drop(table);
     let mut encoder = Encoder::new(Style::Json, Vec::new(), Escape::Off).with_fields(true, false);
     let mut out = Vec::new();
-    for Handed { receipt, channel, attempt, record } in handed {
+    for Handed { receipt, channel, attempt, failures, record } in handed {
         let unused = || Position { log: LogId::NONE, epoch: Epoch(0), offset: record.offset };
         encoder.push(&mut out, &channel, unused, &record);
-        // The record's object is opened again for the two fields of a job.
+        // The record's object is opened again for the fields of a job.
         out.truncate(out.len() - "}\n".len());
-        let _ = write!(out, r#","attempt":{attempt},"receipt":"{receipt}"}},"#); // writing to a Vec cannot fail
+        let _ = write!(out, r#","attempt":{attempt},"failures":{failures},"receipt":"{receipt}"}},"#); // writing to a Vec cannot fail
     }
     out.pop();
     Ok(out)

@@ -247,7 +247,7 @@ impl Stock {
     /// Takes the jobs for one response. The last one may exceed `bytes`.
     pub(super) fn take(&mut self, take: &Take, most: usize, bytes: usize, is_fresh: bool) -> Vec<Job> {
         // If the last attempt of a job that has failed before kills its client, no other job is to die with it.
-        let runs_alone = |job: &Job| job.attempt() > 1 && take.is_last(job.attempt());
+        let runs_alone = |job: &Job| job.failures() > 0 && take.is_last(job);
         let mut count = 0;
         let mut used = 0;
         for (job, _) in self.jobs.iter().take(most.min(take.max)) {
@@ -258,7 +258,7 @@ impl Stock {
             used += len(job);
         }
         // The end of this lease would make the job dead. A client that is still there asks again at once, and gets it then.
-        let may_die = count <= 1 && self.jobs.front().is_some_and(|(job, _)| take.is_last(job.attempt()));
+        let may_die = count <= 1 && self.jobs.front().is_some_and(|(job, _)| take.is_last(job));
         if may_die && !is_fresh {
             return Vec::new();
         }

@@ -219,6 +219,37 @@ async fn the_last_retry_makes_a_job_dead_also_with_a_delay() {
     assert_eq!(site.records("a.dead").await[0].headers().get("reason"), Some(&b"down"[..]));
 }
 
+/// NC-HTP-052
+#[tokio::test(start_paused = true)]
+async fn later_uses_no_attempt_and_a_lease_that_ends_uses_one() {
+    let site = with_jobs(&["x"]).await;
+    let began = Instant::now();
+    for attempt in 1..=4 {
+        let [job] = site.take_exactly("a?attempts=2").await;
+        assert_eq!((&job["attempt"], &job["failures"]), (&json!(attempt), &json!(0)));
+        assert_eq!(site.say(&job, "later", json!({"delay": 10})).await, "ok");
+    }
+    let [_] = site.take_exactly("a?attempts=2&lease=1").await;
+    assert_eq!(began.elapsed().as_secs(), 40);
+    let [job] = site.take_exactly("a?attempts=2").await;
+    assert_eq!((&job["attempt"], &job["failures"]), (&json!(6), &json!(1)));
+    let body = json!({"answers": [answer(&job, "later", json!({}))]}).to_string();
+    site.call("POST /v1/answers/a", &[], &body).await.is(400);
+    assert_eq!(site.say(&job, "retry", json!({})).await, "ok");
+    assert_eq!(site.records("a.dead").await[0].headers().get("attempts"), Some(&b"2"[..]));
+}
+
+/// NC-HTP-055
+#[tokio::test(start_paused = true)]
+async fn by_key_a_stop_uses_no_attempt_and_raises_the_fencing_token() {
+    let mut site = Site::in_memory().await;
+    send_keyed(&site, [("k", "x")]).await;
+    let [_] = site.take_exactly("a?assign=by_key&lease=5").await;
+    site.replace_service();
+    let [again] = site.take_exactly("a?assign=by_key").await;
+    assert_eq!((&again["attempt"], &again["failures"]), (&json!(2), &json!(0)));
+}
+
 /// NC-HTP-050
 #[tokio::test(start_paused = true)]
 async fn a_group_is_shared_with_native_workers_that_distribute_alike() {

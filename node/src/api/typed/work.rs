@@ -21,7 +21,7 @@ impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
     /// Lets a job that cannot be decoded wait this long for a newer worker, before it counts as bad. Use it if senders may get a new
     /// variant or field before the workers do. By default a job does not wait.
     ///
-    /// The job is offered again after 1, 2, 3 and up to 30 seconds, and each time counts as an [attempt](Self::attempts). Other jobs go
+    /// The job is offered again after 1, 2, 3 and up to 30 seconds, which uses none of its [attempts](Self::attempts). Other jobs go
     /// on meanwhile, except those with the same key in a group [by key](Self::by_key).
     pub fn wait_for_upgrade(self, time: Duration) -> Self {
         self.map(|builder| builder.upgrade_time(time))
@@ -159,7 +159,7 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
     ///
     /// # Cancel safety
     /// Like [`Job::done`].
-    pub fn later(self, delay: Duration) -> Rt::Output<Result<(), Error>> {
+    pub fn later(&self, delay: Duration) -> Rt::Output<Result<(), Error>> {
         self.job.later(delay)
     }
 

@@ -175,12 +175,12 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         self.set(|choices| choices.lease = time)
     }
 
-    /// The number of attempts after which a job that fails is moved to the channel `NAME.dead`. 0 means never. Default: 5.
+    /// The number of failed attempts after which a job is moved to the channel `NAME.dead`. 0 means never. Default: 5.
     pub fn attempts(self, attempts: u32) -> WorkerBuilder<Rt> {
         self.set(|choices| choices.retries.attempts = attempts)
     }
 
-    /// The delay before a job that has failed is handed out again. It begins at `first`, doubles with each attempt up to `max`, and
+    /// The delay before a job that has failed is handed out again. It begins at `first`, doubles with each failure up to `max`, and
     /// varies by up to a quarter. It is never below `first`, nor above 49 days.
     ///
     /// The default is half a second, up to 30 seconds, so the five attempts outlast an outage of about 8 seconds. It is shorter for a call

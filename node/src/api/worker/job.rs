@@ -77,10 +77,18 @@ impl<Rt> Job<Rt> {
         }
     }
 
-    /// How often the job was handed out, with this time: 1 for the first.
+    /// How often the job was handed out, with this time: 1 for the first. It also grows after [`later`](Self::later), so with the offset
+    /// it is a fencing token.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.job.attempt
+    }
+
+    /// How many of the earlier attempts have failed. Only these count towards the [limit](super::WorkerBuilder::attempts). Without a
+    /// limit, those whose worker was lost are left out.
+    #[must_use]
+    pub fn failures(&self) -> u32 {
+        self.job.failures
     }
 
     /// Until when the program that [called](crate::Sender::call) the workers waits for the result, by its clock: the time for
@@ -115,12 +123,9 @@ impl<Rt> Job<Rt> {
     #[must_use]
     pub fn retry_delay(&self) -> Option<Duration> {
         let seed = [self.queue.number(), self.offset.0, self.attempt().into()].map(u64::to_le_bytes);
-        let delay = self.retries.delay(self.attempt(), key_hash(seed.as_flattened()))?;
-        Some(
-            self.call
-                .as_ref()
-                .map_or(delay, |call| delay.min(call.longest_delay(&self.retries, self.attempt()))),
-        )
+        let failures = self.failures().saturating_add(1);
+        let delay = self.retries.delay(failures, key_hash(seed.as_flattened()))?;
+        Some(self.call.as_ref().map_or(delay, |call| delay.min(call.longest_delay(&self.retries, failures))))
     }
 
     /// The job has failed, and no retry would help: it is moved to the channel `NAME.dead`. This does not wait, and later answers have no
@@ -186,9 +191,9 @@ impl<Rt> Job<Rt> {
         self.answer(if is_stopped { self.returned() } else { self.failure(reason) });
     }
 
-    /// Has the job handed out again after this time. Does not wait.
+    /// Like [`later`](Self::later), but it does not wait.
     pub(crate) fn put_off(&self, delay: Duration) {
-        self.answer(JobMessage::Later(self.offset.0, self.attempt(), delay));
+        self.answer(JobMessage::Postponed(self.offset.0, self.attempt(), delay));
     }
 
     /// The message for a result. It has the job's key if it has none of its own.
@@ -267,14 +272,25 @@ impl<Rt: Runtime> Job<Rt> {
         self.settled(self.failure(reason))
     }
 
-    /// Has the job handed out again after this time, however often it was handed out.
+    /// Has the job handed out again after this time. That is no failure, so it uses none of the job's [attempts](super::WorkerBuilder::attempts).
+    ///
+    /// Further answers have no effect, so a function of [`run`](super::Worker::run) can call it and return anything.
     ///
     /// # Errors
     /// [`ErrorKind::JobLost`]
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).
-    pub fn later(self, delay: Duration) -> Rt::Output<Result<(), Error>> {
+    pub fn later(&self, delay: Duration) -> Rt::Output<Result<(), Error>> {
+        self.settled(JobMessage::Postponed(self.job.record.offset.0, self.job.attempt, delay))
+    }
+
+    /// The attempt has failed, and the job is handed out again after this time, also if that was its last attempt.
+    ///
+    /// # Cancel safety
+    /// Like [`done`](Self::done).
+    #[doc(hidden)]
+    pub fn retry_after(self, delay: Duration) -> Rt::Output<Result<(), Error>> {
         self.settled(JobMessage::Later(self.job.record.offset.0, self.job.attempt, delay))
     }
 

@@ -28,12 +28,12 @@ impl CallTimes {
     }
 
     /// The longest delay that leaves time for the remaining attempts, if they take as long as this one.
-    pub(super) fn longest_delay(&self, retries: &Retries, attempt: u32) -> Duration {
+    pub(super) fn longest_delay(&self, retries: &Retries, failures: u32) -> Duration {
         let now = self.clock.0.now();
         if now > self.deadline {
             return Duration::MAX; // nobody waits any more
         }
-        let left = retries.attempts.checked_sub(attempt).unwrap_or(DEFAULT_ATTEMPTS).max(1);
+        let left = retries.attempts.checked_sub(failures).unwrap_or(DEFAULT_ATTEMPTS).max(1);
         let spare = self.deadline.since(now).saturating_sub(now.since(self.began).saturating_mul(left));
         // The attempt that succeeds may take longer, so all delays together use less than half of the spare time.
         spare / left / 4
@@ -58,13 +58,13 @@ impl Default for Retries {
 }
 
 impl Retries {
-    /// The delay after this attempt; `None` if it is the last one.
-    pub(super) fn delay(&self, attempt: u32, random: u64) -> Option<Duration> {
-        let doubled = self.first_delay.saturating_mul(1 << attempt.saturating_sub(1).min(31));
+    /// The delay after so many failures; `None` if the job is dead then.
+    pub(super) fn delay(&self, failures: u32, random: u64) -> Option<Duration> {
+        let doubled = self.first_delay.saturating_mul(1 << failures.saturating_sub(1).min(31));
         let longest = doubled.saturating_add(doubled / 4).min(self.max_delay);
         // Jobs that have failed together are not to come back together, at the longest delay either.
         let jitter = longest / (5 * 256) * u32::from(random.to_le_bytes()[0]);
-        (self.attempts == 0 || attempt < self.attempts).then(|| (longest - jitter).max(self.first_delay))
+        (self.attempts == 0 || failures < self.attempts).then(|| (longest - jitter).max(self.first_delay))
     }
 }
 

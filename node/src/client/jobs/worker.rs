@@ -44,6 +44,8 @@ pub struct TakenJob {
     pub record: Record,
     /// How often it was handed out, with this time.
     pub attempt: u32,
+    /// How many of the earlier attempts have failed.
+    pub failures: u32,
     /// Tells it apart from all others that the worker has taken.
     pub id: u64,
 }
@@ -60,6 +62,7 @@ struct Attempt {
 struct WaitingJob {
     record: Record,
     attempt: u32,
+    failures: u32,
     came: Instant,
     /// The node was told that it waits. Such jobs are before the others.
     is_told: bool,
@@ -81,6 +84,8 @@ struct State {
     jobs: VecDeque<WaitingJob>,
     /// How many of them were handed out before, perhaps to this worker.
     repeated: usize,
+    /// How many attempts at the job that comes next have not failed.
+    excused: u32,
     /// Tasks that wait for a job, and one that waits for the end.
     takers: Vec<(u64, Waker)>,
     ending: Option<Waker>,
@@ -173,7 +178,7 @@ fn replies(answers: impl IntoIterator<Item = Answer>) -> Vec<Arc<Settled>> {
 }
 
 impl State {
-    fn push_job(&mut self, record: Record, attempt: u32, came: Instant) {
+    fn push_job(&mut self, record: Record, attempt: u32, failures: u32, came: Instant) {
         // The node handed the job out again before the answer came, which counts for that attempt too.
         let job = record.offset.0;
         // A lease has ended although the job waited here.
@@ -190,7 +195,7 @@ impl State {
         }
         if attempt == 1 || !self.unsettled.iter().chain(&self.answers).any(|answer| answer.is_done(job)) {
             self.repeated += usize::from(attempt > 1);
-            self.jobs.push_back(WaitingJob { record, attempt, came, is_told: false });
+            self.jobs.push_back(WaitingJob { record, attempt, failures, came, is_told: false });
         }
     }
 
@@ -212,14 +217,14 @@ impl State {
         if self.is_closing || !self.contact.may_begin() {
             return None;
         }
-        let WaitingJob { record, attempt, is_told, .. } = self.remove_job(index)?;
+        let WaitingJob { record, attempt, failures, is_told, .. } = self.remove_job(index)?;
         if is_told {
             self.answers.push_back(Answer::new(JobMessage::Working(record.offset.0, 0), None, None));
         }
         self.last_taken += 1;
         self.taken.insert(self.last_taken, Lease::new(Attempt { number: record.offset.0, attempt }));
         self.idle_since = None;
-        Some(TakenJob { record, attempt, id: self.last_taken })
+        Some(TakenJob { record, attempt, failures, id: self.last_taken })
     }
 
     /// The program has done a job. If it has got the same job again meanwhile, that counts for that attempt too.

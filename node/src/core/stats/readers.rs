@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use netchan_proto::wire::{ReaderInfo, ReaderKind, Readers, ReadersReply};
 use netchan_proto::{ChannelName, NodeId, Offset, Timestamp};
 use netchan_store::Log;
 
 use super::counters::{ConnectionCounters, Count};
+use crate::core::groups::JobGroup;
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -32,6 +33,7 @@ pub(crate) struct StreamProgress {
     log: OnceLock<Log>,
     offset: Count,
     is_worker: AtomicBool,
+    group: OnceLock<Weak<JobGroup>>,
     /// Bytes that the receiving side still allows.
     pub(crate) credit: Count,
     pub(crate) records: Count,
@@ -43,6 +45,17 @@ impl StreamProgress {
     pub(crate) fn start(&self, log: &Log, next: Offset) {
         self.log.get_or_init(|| log.clone());
         self.offset.set(next.0);
+    }
+
+    /// Records the group of a worker. Its offset is that of the group, or it would seem to lag by the jobs that other workers have done.
+    pub(crate) fn start_in(&self, group: &Arc<JobGroup>) {
+        self.start(group.log(), group.next());
+        self.group.get_or_init(|| Arc::downgrade(group));
+    }
+
+    fn offset(&self) -> Offset {
+        let group = self.group.get().and_then(Weak::upgrade);
+        group.map_or(Offset(self.offset.get()), |group| group.next())
     }
 
     /// Counts `bytes` that were sent, and the batches that are complete with them.
@@ -75,7 +88,7 @@ struct Entry {
 impl Entry {
     fn info(&self, id: u64) -> ReaderInfo {
         let progress = &self.progress;
-        let offset = Some(Offset(progress.offset.get())).filter(|at| *at != Offset::NONE);
+        let offset = Some(progress.offset()).filter(|at| *at != Offset::NONE);
         let log = progress.log.get();
         let reads_at = offset.filter(|_| self.kind == ReaderKind::Reads);
         let lag = log.zip(reads_at).map(|(log, at)| log.lag(at)).unwrap_or_default();

@@ -143,7 +143,8 @@ proptest! {
                     let answer = match how {
                         0..=4 => Answer::Done,
                         5 => Answer::Failed(String::new()),
-                        6 => Answer::Later(Duration::from_secs(3)),
+                        6 if index % 2 == 0 => Answer::Postponed(Duration::from_secs(3)),
+6 => Answer::Later(Duration::from_secs(3)),
                         _ => Answer::Returned,
                     };
                     if answer == Answer::Done {

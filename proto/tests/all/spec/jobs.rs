@@ -34,6 +34,10 @@ pub(super) fn message_form(bytes: &[u8]) -> String {
         JobMessage::Later(number, attempt, delay) => {
             format!("Later {{ number: {number}, attempt: {attempt}, delay: {} }}", delay.as_millis())
         }
+        JobMessage::Postponed(number, attempt, delay) => {
+            format!("Postponed {{ number: {number}, attempt: {attempt}, delay: {} }}", delay.as_millis())
+        }
+        JobMessage::Excused(count) => format!("Excused {{ count: {count} }}"),
         JobMessage::Drain => "Drain".to_owned(),
         JobMessage::Room(count) => format!("Room {{ count: {count} }}"),
         JobMessage::Call { timeout, is_stored, record } => {

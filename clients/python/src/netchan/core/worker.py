@@ -25,6 +25,7 @@ KEY_CONTACT_TIME = 5.0
 GATHER_TIME = 2.0
 _IN_MEMORY = 2**63  # the first number of a job that is not stored
 _PROBE = encode(Kind.RETURNED, 2**64 - 1)
+_POSTPONED = encode_tagged(b"\x01", None, ())  # the body of a Later that is no failure
 _ASSIGNMENTS = {"any": 0, "in_turn": 1, "by_key": 2}
 
 Assign: TypeAlias = Literal["any", "in_turn", "by_key"]
@@ -36,7 +37,7 @@ class Reject(Exception):
 
 
 class Later(Exception):
-    """Raised by a handler to have its job handed out again after `seconds`."""
+    """Raised by a handler to have its job handed out again after `seconds`. That is no failure."""
 
     def __init__(self, seconds: float) -> None:
         if not 0 <= seconds <= MAX_SECONDS:
@@ -52,10 +53,15 @@ class _JobsGone(Gap):
 
 @dataclass(slots=True)
 class Job(Record):
-    """A record to work on. `attempt` counts from 1. `lost` becomes true if another worker may have it."""
+    """A record to work on.
+
+    `attempt` counts from 1, and `failures` is the number of earlier attempts that have failed. `lost` becomes
+    true if another worker may have the job.
+    """
 
     attempt: int
     lost: bool = False
+    failures: int = 0
 
 
 @dataclass(eq=False)
@@ -122,6 +128,7 @@ class WorkerSession(MessageSession):
         # A job moves from _waiting to _running, and its answer from _unsent to _unsettled.
         self._waiting: OrderedDict[int, Lease] = OrderedDict()
         self._waiting_bytes = 0
+        self._excused = 0  # the attempts that have not failed, of the job that comes next
         self._running: set[Lease] = set()
         self._unsent: list[_Answer] = []
         self._unsettled: OrderedDict[int, _Answer] = OrderedDict()  # by its number on this stream
@@ -176,12 +183,15 @@ class WorkerSession(MessageSession):
 
     def failed(self, lease: Lease, error: BaseException) -> None:
         job = lease.job
-        if self._first_delay and job.attempt < self._attempts and not isinstance(error, Later | Reject):
-            error = Later(self._retry_delay(job))
         if isinstance(error, Later):
-            self._answer(lease, encode(Kind.LATER, job.offset, round(error.seconds * 1000), job.attempt))
+            delay = round(error.seconds * 1000)
+            self._answer(lease, encode(Kind.LATER, job.offset, delay, job.attempt, _POSTPONED))
             return
         rejected = isinstance(error, Reject)
+        if self._first_delay and job.failures + 1 < self._attempts and not rejected:
+            delay = round(self._retry_delay(job) * 1000)
+            self._answer(lease, encode(Kind.LATER, job.offset, delay, job.attempt))
+            return
         text = str(error) if rejected else f"{type(error).__name__}: {error}"
         reason = text.encode(errors="replace")[:MAX_REASON].decode(errors="ignore")
         self._answer(
@@ -213,7 +223,7 @@ class WorkerSession(MessageSession):
         return super().transmit(now)
 
     def _retry_delay(self, job: Job) -> float:
-        doubled = self._first_delay * (1 << min(max(job.attempt - 1, 0), 31))
+        doubled = self._first_delay * (1 << min(job.failures, 31))
         # The jitter keeps jobs that have failed together from coming back together.
         jitter = xxh64(struct.pack("<QQQ", self._identity, job.offset, job.attempt)) % 256 / (5 * 256)
         return max(min(1.25 * doubled, self._max_delay) * (1 - jitter), self._first_delay)
@@ -253,6 +263,7 @@ class WorkerSession(MessageSession):
         self._unsent = [answer for answer in answers if not answer.lease.void]
         self._unsettled.clear()
         self._probes.clear()
+        self._excused = 0
 
     def _write(self, stream: Stream, now: float) -> None:
         stream.grant(max(self._waiting_bytes - MAX_WAITING_BYTES, 0), needed(stream.input))
@@ -306,9 +317,13 @@ class WorkerSession(MessageSession):
             case Message(Kind.JOB, number, attempt, time, record, size):
                 self._lose_number(number)
                 job = Job(number, time, record.payload, record.key, record.headers, attempt)
+                job.failures = max(attempt - 1 - self._excused, 0)
+                self._excused = 0
                 job._source = Source(self._channel, self._content)
                 self._waiting[number] = Lease(job, size, self._contact if self._by_key else now)
                 self._waiting_bytes += size
+            case Message(Kind.SETTLED, 0, 3, excused):  # Excused (NC-WRK-141)
+                self._excused = max(excused, 0)
             case Message(Kind.SETTLED, count) if count <= self._answers:
                 while self._unsettled and next(iter(self._unsettled)) <= count:
                     self._unsettled.popitem(last=False)

@@ -106,6 +106,7 @@ impl Role for WorkerRole {
         match message {
             // A quick answer after a lost stream gets a job ahead even without room. It may be that of a worker that is not back yet.
             JobMessage::Job { attempt, record } if state.share.is_some() && state.room.is_none() => {
+                state.excused = 0;
                 state.answers.push_back(Answer::new(
                     JobMessage::Returned(record.offset.0, attempt),
                     None,
@@ -114,11 +115,14 @@ impl Role for WorkerRole {
             }
             JobMessage::Job { attempt, record } => {
                 state.contact.on_job(&self.work, now);
-                state.push_job(record, attempt, now);
+                let excused = std::mem::take(&mut state.excused);
+                let failures = attempt.saturating_sub(1).saturating_sub(excused);
+                state.push_job(record, attempt, failures, now);
                 let taker = state.takers.pop().map(|(_, waker)| waker);
                 drop(state);
                 wake(taker);
             }
+            JobMessage::Excused(count) => state.excused = count,
             JobMessage::Settled(count) => {
                 let more = usize::try_from(count.saturating_sub(state.settled)).unwrap_or(usize::MAX);
                 if more > state.unsettled.len() {
@@ -189,6 +193,7 @@ impl Role for WorkerRole {
             share.lost(jobs, may_return);
         }
         state.contact.on_stream_lost();
+        state.excused = 0;
         (state.repeated, state.room, state.settled) = (0, None, 0);
         (state.is_connected, state.has_drained, state.idle_since) = (false, false, None);
         // Those that are not settled are sent again, before the others.

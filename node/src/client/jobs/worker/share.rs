@@ -69,9 +69,9 @@ pub(crate) enum Offer {
 impl Share {
     /// Tells the node the room for this log, and which jobs wait.
     pub(super) fn work(&mut self, state: &mut State, flow: &mut MessageFlow, work: &Work, now: Instant) {
-        for WaitingJob { record, attempt, .. } in self.unbegun.drain(..) {
+        for WaitingJob { record, attempt, failures, .. } in self.unbegun.drain(..) {
             flow.push(&JobMessage::Working(record.offset.0, attempt));
-            state.push_job(record, attempt, now);
+            state.push_job(record, attempt, failures, now);
         }
         // By key they stay: a node that has restarted does not know their keys yet, and would give them to any worker.
         if state.room.is_none() && work.assign != Assign::ByKey {
