@@ -53,6 +53,26 @@ impl Clock for WallClock {
     }
 }
 
+/// The clock as the processes of a machine see it between two reboots.
+pub(crate) struct BootedClock {
+    pub(crate) clock: Arc<WallClock>,
+    pub(crate) boot: u64,
+}
+
+impl Clock for BootedClock {
+    fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    fn steady(&self) -> Option<Duration> {
+        self.clock.steady()
+    }
+
+    fn boot(&self) -> Option<u64> {
+        Some(self.boot)
+    }
+}
+
 #[derive(Debug)]
 struct Due<E> {
     at: Instant,

@@ -1,5 +1,7 @@
 //! The clock that gives records their times and decides what is due.
 
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use netchan_proto::Timestamp;
@@ -12,6 +14,12 @@ pub trait Clock: Send + Sync {
     /// The time since some moment, by a clock that nobody sets and that goes on while the machine sleeps. With it a change of the clock
     /// is told from time that passed. `None`, the default, if there is no such clock.
     fn steady(&self) -> Option<Duration> {
+        None
+    }
+
+    /// A number for the moment from which [`steady`](Self::steady) counts, such as the machine's boot. Programs that get the same number
+    /// can compare their steady times, so jobs keep their delays if the clock is set between two runs. `None`, the default, if it is unknown.
+    fn boot(&self) -> Option<u64> {
         None
     }
 }
@@ -31,6 +39,13 @@ impl Clock for SystemClock {
 
     fn steady(&self) -> Option<Duration> {
         crate::os::steady_time()
+    }
+
+    fn boot(&self) -> Option<u64> {
+        // Where the system does not tell, the steady times of this process are still comparable with each other.
+        static BOOT: LazyLock<u64> =
+            LazyLock::new(|| crate::os::boot_id().unwrap_or_else(|| RandomState::new().hash_one(0)));
+        Some(*BOOT)
     }
 }
 

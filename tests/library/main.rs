@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod borrowed;
+mod clocks;
 mod debug_output;
 mod defaults;
 mod deletions;

@@ -255,7 +255,7 @@ pub(crate) fn read_with(
         };
     }
     if let Some(seconds) = line.delay {
-        if record.headers().get(JOB_DELAY).is_some() {
+        if record.headers().has(JOB_DELAY) && !record.headers().is_of_dead_job() {
             return Err("it has both `delay` and the header `job-delay`".into());
         }
         let delay = Duration::try_from_secs_f64(seconds).map_err(|_| "`delay` is no number of seconds")?;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use memchr::memmem;
-use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME};
+use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME, JOB_DELAY};
 use netchan_proto::limits::{MAX_KEY, MAX_PAYLOAD};
 use netchan_proto::{AsRecord, NewRecord, RecordRef, Timestamp};
 
@@ -102,8 +102,7 @@ impl RecordBuilder {
             event_time => event_time,
         };
         headers.extend(content_type.map(|content_type| (CONTENT_TYPE.to_owned(), content_type)));
-        let terminated =
-            headers.iter().fold(NewRecord::default(), |record, (name, value)| record.header(name, value));
+        let terminated = headers.iter().fold(NewRecord::default(), with_header);
         let unterminated = terminated.clone().header(UNTERMINATED, "");
         let key = key.map(|key| Bytes::from(key.into_bytes()));
         let has_fields = format != LineFormat::Payload || matches!(event_time, Some(EventTime::Field(..)));
@@ -307,9 +306,13 @@ impl RecordBuilder {
     }
 
     fn with_headers(&self, record: NewRecord, unterminated: bool) -> NewRecord {
-        let record = self.headers.iter().fold(record, |record, (name, value)| record.header(name, value));
+        let record = self.headers.iter().fold(record, with_header);
         if unterminated { record.header(UNTERMINATED, "") } else { record }
     }
+}
+
+fn with_header(record: NewRecord, (name, value): &(String, String)) -> NewRecord {
+    if name == JOB_DELAY { record.delay_header(value) } else { record.header(name, value) }
 }
 
 #[cfg(test)]

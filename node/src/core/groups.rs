@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use netchan_proto::batch::known_headers::CALL;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{Answer, Assigned, Dead, Group, UNSTORED, WorkerId, WorkerOptions};
+use netchan_proto::groups::{Answer, Assigned, Dead, Group, Moment, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{AsRecord, Instant, NewRecord, Offset, Record, RecordRef, Timestamp};
@@ -352,17 +352,25 @@ impl JobGroup {
         number: u64,
         due: Timestamp,
         now: Instant,
-        wall: Timestamp,
+        steady: Timestamp,
     ) {
         self.change(|state| {
             state.version += 1;
-            state.group.postpone(worker, number, due, now, wall);
+            state.group.postpone(worker, number, due, now, steady);
         });
     }
 
     /// Makes the jobs ready whose time has come.
-    pub(crate) fn release_due(&self, now: Instant, wall: Timestamp) {
-        self.change(|state| state.group.release_due(now, wall));
+    pub(crate) fn release_due(&self, now: Instant, steady: Timestamp) {
+        self.change(|state| state.group.release_due(now, steady));
+    }
+
+    /// The jobs of `worker` may run for this time after it is lost or the node has restarted.
+    pub(crate) fn set_keep(&self, worker: WorkerId, time: Duration) {
+        self.change(|state| {
+            state.group.set_keep(worker, time);
+            state.version += 1;
+        });
     }
 
     /// Makes this attempt the last one.
@@ -577,7 +585,7 @@ impl JobGroup {
     ///
     /// # Errors
     /// As [`Cursors::save_group`]. If the cursor was moved or taken, the group has ended.
-    pub(crate) fn save(&self, now: Instant, wall: Timestamp) -> Result<(), CursorError> {
+    pub(crate) fn save(&self, now: Instant, moment: Moment) -> Result<(), CursorError> {
         let mut version = 0;
         {
             let state = lock(&self.state);
@@ -585,11 +593,11 @@ impl JobGroup {
                 return Ok(());
             }
         }
-        let saved = self.cursors.save_group(&self.log, &self.key, self.generation, wall, || {
+        let saved = self.cursors.save_group(&self.log, &self.key, self.generation, moment.wall, || {
             let state = lock(&self.state);
             version = state.version;
             let group = &state.group;
-            GroupState { position: group.position(), next: group.next(), state: group.save(now, wall) }
+            GroupState { position: group.position(), next: group.next(), state: group.save(now, moment) }
         });
         if let Err(error) = &saved {
             let has_failed = matches!(error, CursorError::Log(_) | CursorError::Store(_));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netchan_proto::batch::{Batch, BatchHeader};
 use netchan_proto::limits::BATCH_TARGET;
-use netchan_proto::{Offset, Record, RecordRef, Timestamp};
+use netchan_proto::{Offset, Record, RecordRef};
 use netchan_store::{Log, LogError, TailRead};
 
 use crate::sync::Mutex;
@@ -24,13 +24,6 @@ pub(crate) const JOB: &str = "job";
 /// The further headers of a job that has failed too often.
 pub(crate) const REASON: &str = "reason";
 pub(crate) const ATTEMPTS: &str = "attempts";
-
-/// The time at which a job is due, if it has a delay. A dead job has had its delay.
-pub(crate) fn due(record: &Record) -> Option<Timestamp> {
-    let delay = i64::try_from(record.headers().delay()?.as_nanos()).unwrap_or(i64::MAX);
-    let is_dead = [JOB, ATTEMPTS, REASON].iter().all(|name| record.headers().get(name).is_some());
-    (!is_dead).then(|| record.timestamp.plus_nanos(delay))
-}
 
 /// A part of the log, read and decoded at once.
 #[derive(derive_more::Debug)]

@@ -12,6 +12,7 @@ pub(crate) mod directory;
 pub(crate) mod groups;
 pub(crate) mod held;
 pub(crate) mod holds;
+pub(crate) mod job_clock;
 pub(crate) mod job_records;
 pub mod location;
 mod lookups;

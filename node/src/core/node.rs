@@ -27,6 +27,7 @@ use crate::core::cluster::Cluster;
 use crate::core::config::NodeConfig;
 use crate::core::defaults::Defaults;
 use crate::core::groups::Groups;
+use crate::core::job_clock::JobClock;
 use crate::core::options::check_keys;
 use crate::core::random::Random;
 use crate::core::receivers::ReceiverRegistry;
@@ -64,6 +65,7 @@ struct Inner {
     registries: Mutex<ReceiverRegistries>,
     cluster: Mutex<Option<Cluster>>,
     groups: Groups,
+    job_clock: JobClock,
     spare_port: Arc<SparePort>,
     links: LinkSettings,
     defaults: Defaults,
@@ -156,6 +158,7 @@ impl NodeCore {
             registries: Mutex::default(),
             cluster: Mutex::default(),
             groups: Groups::default(),
+            job_clock: JobClock::new(&config.clock),
             spare_port,
             tokens,
             links,
@@ -262,11 +265,11 @@ impl NodeCore {
     /// # Errors
     /// [`ErrorKind::Config`] for a node without a store.
     pub fn list_groups(&self, asked: &Cursors) -> Result<GroupsReply, Error> {
-        Ok(self.groups().list(self.store().ok_or_else(no_store)?, asked, self.clock()))
+        Ok(self.groups().list(self.store().ok_or_else(no_store)?, asked, self.job_clock()))
     }
 
     pub(crate) fn list_queues(&self, asked: &Cursors) -> Result<QueuesReply, Error> {
-        Ok(self.groups().list_queues(self.store().ok_or_else(no_store)?, asked, self.clock()))
+        Ok(self.groups().list_queues(self.store().ok_or_else(no_store)?, asked, self.job_clock()))
     }
 
     /// All cursors of its channels.
@@ -346,6 +349,10 @@ impl NodeCore {
     #[must_use]
     pub fn clock(&self) -> Timestamp {
         self.0.config.clock.now()
+    }
+
+    pub(crate) fn job_clock(&self) -> &JobClock {
+        &self.0.job_clock
     }
 
     pub(crate) fn shared_clock(&self) -> Arc<dyn netchan_store::Clock> {

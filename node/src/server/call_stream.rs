@@ -126,12 +126,13 @@ impl CallStream {
     pub(super) fn new(id: StreamId, call: Call, shared: &mut Shared) -> CallStream {
         shared.connection.measure_round_trip();
         let ready = Ready::new(&shared.driver);
-        let (node, now) = (shared.node.clone(), shared.now);
+        let node = shared.node.clone();
+        let at = node.job_clock().restored_at(shared.now);
         let memory = node.groups().call_memory().share();
         let key = CursorKey { channel: call.name.clone(), cursor: call.group.clone() };
         // The operator may have meant the cursor for a receiver, so the right to publish is not enough to make it a group.
         let may_take = shared.rights().on(&call.name).has(Permissions::WORK);
-        shared.jobs.push(id, move || JobResult::Group(open_group(&node, &key, now, may_take)));
+        shared.jobs.push(id, move || JobResult::Group(open_group(&node, &key, at, may_take)));
         CallStream {
             flow: MessageFlow::new(id, SMALL_WINDOW, 0),
             calling: None,

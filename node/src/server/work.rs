@@ -9,13 +9,14 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Dead, UNSTORED, WorkerId};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record, Timestamp};
+use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
 use super::outcomes::{DEAD, RESULTS, append, beside, labels, with_labels};
 use crate::core::groups::JobGroup;
-use crate::core::job_records::{ATTEMPTS, REASON, due};
+use crate::core::job_clock::JobClock;
+use crate::core::job_records::{ATTEMPTS, REASON};
 use crate::core::node::NodeCore;
 
 /// Encoded jobs after which the worker gets no more this time, in bytes.
@@ -67,14 +68,13 @@ impl WorkOrder {
         self.store_results(node, group, &mut worked).inspect_err(|_| group.forget_results())?;
         bury(node, group, self.now, &mut worked.messages);
         if self.wants_more {
-            let wall = node.clock();
             skip_truncated(group, &mut worked.messages);
-            group.release_due(self.now, wall);
+            group.release_due(self.now, node.job_clock().steady());
             find_keys(group, &mut worked.messages).map_err(error_frame)?;
-            self.next_jobs(group, wall, &mut worked.messages)?;
+            self.next_jobs(group, node.job_clock(), &mut worked.messages)?;
             group.records().shrink();
         }
-        group.save(self.now, node.clock()).map_err(error_frame)?;
+        group.save(self.now, node.job_clock().moment()).map_err(error_frame)?;
         worked.is_finished = group.is_finished();
         if worked.is_finished && are_all_finished(node, group.log()) {
             // There will be no more results.
@@ -122,7 +122,12 @@ impl WorkOrder {
 
     /// Encodes the jobs that the worker gets next. It holds no others, so that those for which its connection has no room can be done
     /// by others.
-    fn next_jobs(&self, group: &JobGroup, wall: Timestamp, messages: &mut Vec<u8>) -> Result<(), ErrorFrame> {
+    fn next_jobs(
+        &self,
+        group: &JobGroup,
+        clock: &JobClock,
+        messages: &mut Vec<u8>,
+    ) -> Result<(), ErrorFrame> {
         let (mut jobs, mut part, mut postponed) = (VecDeque::new(), None, 0);
         while messages.len() < JOBS_BYTES && postponed < MAX_POSTPONED {
             if jobs.is_empty() {
@@ -138,8 +143,8 @@ impl WorkOrder {
             let (from, to) = match group.records().read(group.log(), offset, &mut part) {
                 Ok(Ok(record)) => {
                     jobs.pop_front();
-                    if let Some(due) = due(record).filter(|due| wall < *due) {
-                        group.postpone(self.worker, job.number, due, self.now, wall);
+                    if let Some(due) = clock.due(group.log(), record) {
+                        group.postpone(self.worker, job.number, due, self.now, clock.steady());
                         postponed += 1;
                         continue;
                     }

@@ -38,7 +38,7 @@ const MAX_QUEUED: usize = 256 << 10;
 pub(super) fn open_group(
     node: &NodeCore,
     key: &CursorKey,
-    now: Instant,
+    at: RestoredAt,
     may_take: bool,
 ) -> Result<Option<Arc<JobGroup>>, ErrorFrame> {
     let Some(store) = node.store() else { return Ok(None) };
@@ -47,9 +47,7 @@ pub(super) fn open_group(
         let why = "a channel with `--keys latest` cannot have workers, since a record that it moves would be a new job";
         return Err(error_frame(StoreError::Keys { why }));
     }
-    let wall = node.clock();
-    let at = RestoredAt { now, wall, uptime: wall.since(node.stats().started()), lost: None };
-    node.groups().open(store, &log, key, at, may_take).map(Some).map_err(error_frame)
+    node.groups().open(store, &log, key, at, node.clock(), may_take).map(Some).map_err(error_frame)
 }
 
 /// Why the streams of a group end, which then begin again.
@@ -241,9 +239,10 @@ impl WorkStream {
     }
 
     fn open(&self, shared: &mut Shared) {
-        let (node, now) = (shared.node.clone(), shared.now);
+        let node = shared.node.clone();
+        let at = node.job_clock().restored_at(shared.now);
         let key = CursorKey { channel: self.work.name.clone(), cursor: self.work.group.clone() };
-        shared.jobs.push(self.id(), move || JobResult::Group(open_group(&node, &key, now, true)));
+        shared.jobs.push(self.id(), move || JobResult::Group(open_group(&node, &key, at, true)));
     }
 
     /// The job is done that opens the group.
@@ -469,6 +468,10 @@ impl Working {
             JobMessage::Rejected(number, attempt, why) => {
                 self.group.reject(self.worker, number, attempt);
                 self.answer(std::iter::once((Assigned { number, attempt }, Answer::Failed(why))), flow, now);
+            }
+            JobMessage::Keep(time) => {
+                self.group.set_keep(self.worker, time);
+                self.answers += 1;
             }
             JobMessage::Room(room) => self.group.set_room(self.worker, room),
             JobMessage::Drain => {

@@ -2,7 +2,8 @@
 
 use super::builder::BatchBuilder;
 use super::header::{PRODUCER_PREFIX, RECORD_PREFIX};
-use super::record::{RecordRef, RecordTooLarge};
+use super::known_headers::JOB_DELAY;
+use super::record::{Headers, RecordRef, RecordTooLarge};
 use crate::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_BODY, MAX_CONDITION_KEYS};
 use crate::types::{Offset, Position, ProducerId, Timestamp};
 
@@ -15,6 +16,7 @@ pub struct AtomicBatch {
     builder: Option<BatchBuilder>,
     producer: Option<(ProducerId, u64)>,
     bytes: usize,
+    has_delay: bool,
     keys_unchanged: Vec<Position>,
 }
 
@@ -58,6 +60,7 @@ impl AtomicBatch {
             .get_or_insert_with(|| BatchBuilder::reusing(Vec::new(), Offset::ZERO, self.producer));
         builder.push(Timestamp(i64::try_from(count).unwrap_or(i64::MAX)), record);
         self.bytes = bytes;
+        self.has_delay |= Headers::decode(record.headers).has(JOB_DELAY);
         Ok(())
     }
 
@@ -119,6 +122,13 @@ impl AtomicBatch {
     /// Returns true if there are no records.
     pub fn is_empty(&self) -> bool {
         self.builder.is_none()
+    }
+
+    /// Returns true if one of the records has the header of a delayed job.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_delay(&self) -> bool {
+        self.has_delay
     }
 
     /// The bytes of the records, with their length fields.

@@ -23,6 +23,8 @@ pub const DEADLINE: &str = "deadline";
 pub const CALL: &str = "call";
 /// The header for the milliseconds after a record's timestamp at which its job is due.
 pub const JOB_DELAY: &str = "job-delay";
+/// The headers that the node puts before those of a dead job. A delay after all three is one that the job has had.
+const DEAD_LABELS: [&str; 3] = ["job", "attempts", "reason"];
 /// The header for the payload's MIME type.
 pub const CONTENT_TYPE: &str = "content-type";
 /// The header with a hash of the fields of a postcard value. Its name is short, since each such record has it.
@@ -108,9 +110,21 @@ impl NewRecord {
     }
 
     /// Sets the header [`JOB_DELAY`]: workers get the job this long after the log has taken it. Receivers get it at once.
+    /// To put a dead job back with a delay, call this after copying its headers.
     #[must_use]
     pub fn delay(self, delay: Duration) -> NewRecord {
-        self.header(JOB_DELAY, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).to_string())
+        self.delay_header(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).to_string())
+    }
+
+    /// Adds the header [`JOB_DELAY`] with this value, at a place where it has an effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn delay_header(self, value: impl AsRef<[u8]>) -> NewRecord {
+        if self.headers().is_of_dead_job() {
+            self.first_header(JOB_DELAY, value)
+        } else {
+            self.header(JOB_DELAY, value)
+        }
     }
 
     /// Sets the header [`CONTENT_TYPE`], a MIME type such as `application/json`. It is not validated.
@@ -137,10 +151,22 @@ impl<'a> Headers<'a> {
         std::str::from_utf8(self.get(DEADLINE)?).ok().and_then(Timestamp::from_rfc3339)
     }
 
-    /// The time in the first [`JOB_DELAY`] header. `None` if there is none or it is not a number.
+    /// The time in the first [`JOB_DELAY`] header. `None` if there is none, if it is not a number, or if it is the former delay of a dead job.
     #[must_use]
     pub fn delay(&self) -> Option<Duration> {
-        std::str::from_utf8(self.get(JOB_DELAY)?).ok()?.parse().ok().map(Duration::from_millis)
+        let millis = self.get(JOB_DELAY)?;
+        if self.is_of_dead_job() {
+            return None;
+        }
+        std::str::from_utf8(millis).ok()?.parse().ok().map(Duration::from_millis)
+    }
+
+    /// Returns true if these are the headers of a dead job that has got no new delay (NC-WRK-086).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_dead_job(&self) -> bool {
+        let before_delay = self.clone().map(|(name, _)| name).take_while(|name| *name != JOB_DELAY);
+        DEAD_LABELS.iter().all(|label| before_delay.clone().any(|name| name == *label))
     }
 
     /// The call in the first [`CALL`] header. `None` if there is none, or it has another meaning.

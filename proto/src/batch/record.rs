@@ -156,6 +156,27 @@ impl<'a> Headers<'a> {
     pub fn get(&self, name: &str) -> Option<&'a [u8]> {
         self.clone().find(|(found, _)| *found == name).map(|(_, value)| value)
     }
+
+    /// Returns true if a header has this name. It decodes no name, since a log asks this for each record.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        let mut rest = self.clone();
+        std::iter::from_fn(|| rest.next_bytes()).any(|(found, _)| found == name.as_bytes())
+    }
+
+    #[inline]
+    fn next_bytes(&mut self) -> Option<(&'a [u8], &'a [u8])> {
+        let (name_len, rest) = self.rest.split_first_chunk::<2>()?;
+        let (value_len, rest) = rest.split_first_chunk::<4>()?;
+        let name_len = usize::from(u16::from_le_bytes(*name_len));
+        let value_len = usize::try_from(u32::from_le_bytes(*value_len)).ok()?;
+        let (name, rest) = rest.split_at_checked(name_len)?;
+        let (value, rest) = rest.split_at_checked(value_len)?;
+        self.rest = rest;
+        Some((name, value))
+    }
 }
 
 impl fmt::Debug for Headers<'_> {
@@ -168,13 +189,7 @@ impl<'a> Iterator for Headers<'a> {
     type Item = (&'a str, &'a [u8]);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (name_len, rest) = self.rest.split_first_chunk::<2>()?;
-        let (value_len, rest) = rest.split_first_chunk::<4>()?;
-        let name_len = usize::from(u16::from_le_bytes(*name_len));
-        let value_len = usize::try_from(u32::from_le_bytes(*value_len)).ok()?;
-        let (name, rest) = rest.split_at_checked(name_len)?;
-        let (value, rest) = rest.split_at_checked(value_len)?;
-        self.rest = rest;
+        let (name, value) = self.next_bytes()?;
         Some((std::str::from_utf8(name).ok()?, value))
     }
 }
@@ -345,6 +360,14 @@ impl NewRecord {
             _ => self.headers.resize(MAX_HEADERS + 1, 0),
         }
         self
+    }
+
+    /// Adds a header before all others.
+    pub(super) fn first_header(mut self, name: &str, value: impl AsRef<[u8]>) -> NewRecord {
+        let others = std::mem::take(&mut self.headers);
+        let mut record = self.header(name, value);
+        record.headers.extend(others);
+        record
     }
 }
 

@@ -42,7 +42,8 @@ impl Group {
     pub fn leave(&mut self, worker: WorkerId, may_return: bool, now: Instant) -> bool {
         let until = self.stopped_at(worker, now);
         let Some(gone) = self.workers.leave(worker) else { return false };
-        let begun = gone.begun().map(|number| (number, !self.is_stopping));
+        let is_to_blame = !self.is_stopping && gone.keep().is_zero();
+        let begun = gone.begun().map(|number| (number, is_to_blame));
         let held: Vec<(u64, bool)> = begun.chain(gone.queued().map(|number| (number, false))).collect();
         let mut are_lost = false;
         for (number, is_begun) in held {
@@ -76,7 +77,13 @@ impl Group {
         let lease = self.workers.lease_end(worker, now).since(now);
         let to_stop =
             if self.assign == Assign::ByKey { contact_time(self.assign, lease) } else { Duration::ZERO };
-        now.plus(to_stop + RETURN_TIME)
+        now.plus(to_stop.max(self.workers.keep(worker)) + RETURN_TIME)
+    }
+
+    /// The worker passes its jobs on to others, who go on for this time when it is lost or the node restarts. Nobody else gets those jobs
+    /// meanwhile, and they are not to blame for the loss.
+    pub fn set_keep(&mut self, worker: WorkerId, time: Duration) {
+        self.workers.set_keep(worker, time);
     }
 
     /// By key: no job with the key of this one is handed out before `until`.
@@ -222,7 +229,8 @@ impl Group {
             }
             self.fence(number, stopped_at);
             let reason = "the worker did not answer in time";
-            self.take_away(worker, number, Some((self.workers.max_attempts(worker), reason)));
+            let is_to_blame = self.workers.keep(worker).is_zero();
+            self.take_away(worker, number, is_to_blame.then(|| (self.workers.max_attempts(worker), reason)));
         }
     }
 

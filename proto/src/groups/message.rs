@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use super::Assigned;
+use super::{Assigned, KEEP};
 use crate::batch::record::{NO_KEY, Record, RecordRef, Tags};
 use crate::limits::{MAX_HEADERS, MAX_KEY, MAX_PAYLOAD, MAX_REASON};
 use crate::types::{Offset, Timestamp};
@@ -111,6 +111,9 @@ pub enum JobMessage {
     Excused(u32),
     /// Caller: its program has the result of this stored call. Older nodes take it for [`Cancel`](JobMessage::Cancel).
     Taken(u64),
+    /// Worker: its jobs may run for this time after it is lost or the node has restarted. It counts as an answer. Older nodes take it for
+    /// [`Later`](JobMessage::Later) with a job that does not exist.
+    Keep(Duration),
 }
 
 /// Why a message cannot be read.
@@ -174,6 +177,7 @@ impl JobMessage {
             JobMessage::Excused(count) => {
                 Fields { detail: 3, time: Timestamp((*count).into()), ..Fields::new(2, 0) }
             }
+            JobMessage::Keep(time) => Fields { detail: to_millis(*time), ..Fields::new(19, KEEP) },
             JobMessage::Returned(number, attempt) => Fields { detail: *attempt, ..Fields::new(20, *number) },
             JobMessage::Working(number, attempt) => Fields { detail: *attempt, ..Fields::new(21, *number) },
             JobMessage::Waiting(number) => Fields { time: Timestamp(1), ..Fields::new(21, *number) },
@@ -219,6 +223,7 @@ impl JobMessage {
             | JobMessage::Postponed(number, ..)
             | JobMessage::Returned(number, _) => Some(*number),
             JobMessage::Result(record) => Some(record.offset.0),
+            JobMessage::Keep(_) => Some(KEEP),
             _ => None,
         }
     }
@@ -259,6 +264,7 @@ impl JobMessage {
             17 => JobMessage::Result(record),
             18 if time.0 == 1 => JobMessage::Rejected(number, detail, text(&record.payload)),
             18 => JobMessage::Failed(number, detail, text(&record.payload)),
+            19 if number == KEEP => JobMessage::Keep(delay),
             19 if record.payload == POSTPONED => {
                 JobMessage::Postponed(number, u32::try_from(time.0).unwrap_or(0), delay)
             }

@@ -19,6 +19,7 @@ mod job_map;
 mod keys;
 mod leases;
 pub mod message;
+mod moment;
 mod open;
 mod records;
 mod saved;
@@ -34,6 +35,7 @@ use self::job::{Job, State};
 use self::job_map::JobMap;
 use self::keys::KeyQueues;
 pub use self::leases::contact_time;
+pub use self::moment::{Moment, Steady};
 use self::open::{Open, OpenRecords};
 pub use self::saved::RestoredAt;
 use self::schedule::Schedule;
@@ -46,6 +48,8 @@ use crate::wire::Assign;
 pub const UNSTORED: u64 = 1 << 63;
 /// A number that no job has. A worker returns it to learn that the node has read its earlier messages (NC-WRK-080).
 pub const PROBE: u64 = u64::MAX;
+/// Another one. It stands for all jobs of a worker in [`Keep`](message::JobMessage::Keep) (NC-WRK-130).
+const KEEP: u64 = u64::MAX - 1;
 
 /// The end of the lease of a job whose result waits for the disk.
 const ANSWERED: Instant = Instant(u64::MAX);

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::moment::{Moment, Steady};
 use super::open::{Loss, Open};
 use super::{Group, UNSTORED};
 use crate::limits::{BACKOFF_MAX, KEY_CONTACT_TIME, RETURN_TIME};
@@ -21,10 +22,14 @@ pub struct RestoredAt {
     pub now: Instant,
     /// The time by the clock.
     pub wall: Timestamp,
+    /// The time by the steady clock, if the node has one.
+    pub steady: Option<Steady>,
     /// Since when the node runs. Workers could not come back before.
     pub uptime: Duration,
     /// When the last of its workers was lost that had jobs, if that was since. See [`Group::lost_at`].
     pub lost: Option<Instant>,
+    /// The group is only listed, so its jobs do not wait for workers that may come back.
+    pub is_listed: bool,
 }
 
 /// Open records that follow each other and are alike.
@@ -68,13 +73,24 @@ impl Attempts {
 const READY: u64 = 1;
 /// The delay of records whose last attempt has begun beside other jobs.
 const SHARED: u64 = 2;
+
+// The kinds of notes. A note has the form of a run without records, so releases that know no notes pass over it.
+/// The [boot](Steady::boot) in which the group was saved.
+const BOOT: u32 = 1;
+/// The steady time at which it was saved, in milliseconds.
+const STEADY: u32 = 2;
+/// The milliseconds for which the following jobs are [kept](Group::set_keep).
+const KEEP_TIME: u32 = 3;
+/// The distance of such a job from the group's position.
+const KEPT_JOB: u32 = 4;
 /// The attempts at the next run, if not all have failed.
 const FAILURES: u32 = 5;
 
 impl Group {
-    /// What has to survive a restart, besides the [position](Self::position). `wall` is the time by the clock.
+    /// What has to survive a restart, besides the [position](Self::position). `moment` must not be before `now`.
     #[must_use]
-    pub fn save(&self, now: Instant, wall: Timestamp) -> Vec<u8> {
+    pub fn save(&self, now: Instant, moment: impl Into<Moment>) -> Vec<u8> {
+        let Moment { wall, steady } = moment.into();
         let mut end = self.position().0;
         let mut out = vec![VERSION];
         // The delays count from the time of saving: the clock may be set back later.
@@ -102,7 +118,22 @@ impl Group {
             }
         }
         put_run(last, &mut end, &mut out);
+        self.put_notes(steady, &mut out);
         out
+    }
+
+    fn put_notes(&self, steady: Option<Steady>, out: &mut Vec<u8>) {
+        let mut note = |kind: u32, value| [0, 0, kind.into(), value].into_iter().for_each(|it| put(it, out));
+        if let Some(Steady { boot, time }) = steady {
+            note(BOOT, boot);
+            note(STEADY, whole_millis(time));
+        }
+        for worker in self.workers.keeping() {
+            note(KEEP_TIME, whole_millis(worker.keep()));
+            for number in worker.begun().chain(worker.queued()).filter(|number| *number < UNSTORED) {
+                note(KEPT_JOB, number.saturating_sub(self.position().0));
+            }
+        }
     }
 
     /// A group as it was [saved](Self::save). Workers may still work on what they were given then, and [keep](Self::working) it if
@@ -122,40 +153,76 @@ impl Group {
         if bytes.split_off_first() != Some(&VERSION) {
             return None;
         }
-        let passed = millis(at.wall).saturating_sub(take(&mut bytes)?);
-        // The longer the node was away, the later its workers try again.
-        let away = Duration::from_millis(passed).min(BACKOFF_MAX);
-        let back = at.now.plus((RETURN_TIME + away).saturating_sub(at.uptime));
-        let back = at.lost.map_or(back, |lost| lost.plus(RETURN_TIME).max(back));
-        let until = |delay: u64| at.now.plus(Duration::from_millis(delay.saturating_sub(passed))).max(back);
-        self.restart_fence = at.now.plus((KEY_CONTACT_TIME + RETURN_TIME).saturating_sub(at.uptime));
+        let wall = Timestamp(i64::try_from(take(&mut bytes)?).unwrap_or(i64::MAX).saturating_mul(1_000_000));
         let mut end = self.next;
         self.seen = end.checked_add(take(&mut bytes)?).filter(|seen| *seen < UNSTORED)?;
-        (self.done, self.failed) = (take(&mut bytes)?, take(&mut bytes)?);
+        self.done = take(&mut bytes)?;
+        self.failed = take(&mut bytes)?;
+        let mut runs = Vec::new();
+        let mut notes = Vec::new();
         let mut exception = None;
         while !bytes.is_empty() {
             let from = end.checked_add(take(&mut bytes)?)?;
-            end = from.checked_add(take(&mut bytes)?)?;
+            end = from.checked_add(take(&mut bytes)?).filter(|end| *end <= self.seen)?;
             let attempts = u32::try_from(take(&mut bytes)?).ok()?;
             let delay = take(&mut bytes)?;
-            if end > self.seen {
-                return None;
-            }
             if from == end {
                 exception = (attempts == FAILURES).then_some(delay);
-                continue;
+                notes.push((attempts, delay));
+            } else {
+                runs.push(Run { from, end, attempts: Attempts::noted(attempts, exception.take()), delay });
             }
+        }
+        let note = |kind| notes.iter().find(|(found, _)| *found == kind).map(|(_, value)| *value);
+        let steady = note(BOOT).zip(note(STEADY));
+        let steady = steady.map(|(boot, millis)| Steady { boot, time: Duration::from_millis(millis) });
+        self.open_runs(runs, Moment { wall, steady }, at);
+        self.keep_jobs(&notes, at);
+        Some(())
+    }
+
+    fn open_runs(&mut self, runs: Vec<Run>, saved: Moment, at: RestoredAt) {
+        let now = Moment { wall: at.wall, steady: at.steady };
+        let waited = if at.is_listed { Duration::MAX } else { at.uptime };
+        // The longer the node was away, the later its workers try again.
+        let away = saved.until(now).min(BACKOFF_MAX);
+        let back = at.now.plus((RETURN_TIME + away).saturating_sub(waited));
+        let back = at.lost.map_or(back, |lost| lost.plus(RETURN_TIME).max(back));
+        self.restart_fence = at.now.plus((KEY_CONTACT_TIME + RETURN_TIME).saturating_sub(waited));
+        for Run { from, end, attempts, delay } in runs {
+            let Attempts { count: attempts, failures, has_failed } = attempts;
             let loss = match (attempts, delay) {
                 (1.., 0) => Some(Loss::Alone),
                 (1.., SHARED) => Some(Loss::Shared),
                 _ => None,
             };
-            let until = (attempts > 0).then(|| until(delay));
-            let Attempts { failures, has_failed, .. } = Attempts::noted(attempts, exception.take());
+            let left = match delay {
+                0..=SHARED => Duration::ZERO,
+                _ => saved.left_of(Duration::from_millis(delay), now, at.uptime),
+            };
+            let until = (attempts > 0).then(|| at.now.plus(left).max(back));
             let has_failed = has_failed && loss.is_none() && attempts > 0;
             self.open.set(from..end, Open { attempts, failures, has_failed, loss, until });
         }
-        Some(())
+    }
+
+    /// A lease may have been renewed until the node stopped, which was not stored. So its whole time counts from the start.
+    fn keep_jobs(&mut self, notes: &[(u32, u64)], at: RestoredAt) {
+        let mut until = at.now;
+        for &(kind, value) in notes {
+            if kind == KEEP_TIME {
+                let time = Duration::from_millis(value).saturating_add(RETURN_TIME);
+                until = at.now.plus(time.saturating_sub(at.uptime));
+            } else if kind == KEPT_JOB
+                && let Some(number) = self.next.checked_add(value)
+                && let Some(mut open) = self.open.get(number)
+            {
+                // A job with a loss would be saved without its time.
+                open.loss = None;
+                open.until = open.until.max(Some(until));
+                self.open.set(number..number + 1, open);
+            }
+        }
     }
 }
 
@@ -174,8 +241,15 @@ fn put_run(run: Option<Run>, before: &mut u64, out: &mut Vec<u8>) {
 }
 
 fn millis_until(until: Instant, now: Instant) -> u64 {
-    let millis = u64::try_from(until.since(now).as_millis()).unwrap_or(u64::MAX);
-    if millis <= SHARED { READY } else { millis }
+    match whole_millis(until.since(now)) {
+        0 => READY,
+        millis => millis.max(SHARED + 1),
+    }
+}
+
+/// Rounds up, so that no job is early.
+fn whole_millis(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 fn millis(time: Timestamp) -> u64 {

@@ -2,6 +2,8 @@
 //!
 //! The owner of a group finds the time in the record, when it reads the job for a worker. So the schedule is not stored: it is found
 //! again after a restart.
+//!
+//! Its times are those of a steady clock with any origin. Unlike an [`Instant`], that goes on while the machine sleeps.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,7 +14,7 @@ use crate::types::{Instant, Timestamp};
 
 /// Bytes for a job, with the slack of the set.
 const JOB_BYTES: usize = 64;
-/// The longest time between two looks at the clock, which may be set meanwhile.
+/// The longest time between two looks at the steady clock, since the machine may sleep meanwhile.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -43,8 +45,8 @@ impl Schedule {
         gone
     }
 
-    fn set_timer(&mut self, now: Instant, wall: Timestamp) {
-        let wait = self.jobs.first().map(|(due, ..)| due.since(wall).min(CLOCK_INTERVAL));
+    fn set_timer(&mut self, now: Instant, steady: Timestamp) {
+        let wait = self.jobs.first().map(|(due, ..)| due.since(steady).min(CLOCK_INTERVAL));
         self.is_due = wait == Some(Duration::ZERO);
         self.deadline = wait.filter(|_| !self.is_due).map(|wait| now.plus(wait));
     }
@@ -58,8 +60,15 @@ impl Group {
         self.schedule.len()
     }
 
-    /// A record that `worker` has [taken](Self::take) is not sent to it, since it is `due` later. `wall` is the time by the clock.
-    pub fn postpone(&mut self, worker: WorkerId, number: u64, due: Timestamp, now: Instant, wall: Timestamp) {
+    /// A record that `worker` has [taken](Self::take) is not sent to it, since it is `due` later. `steady` is the time by the same clock.
+    pub fn postpone(
+        &mut self,
+        worker: WorkerId,
+        number: u64,
+        due: Timestamp,
+        now: Instant,
+        steady: Timestamp,
+    ) {
         if number >= UNSTORED || !self.holds(worker, number) {
             return;
         }
@@ -67,19 +76,19 @@ impl Group {
         if let Some(job) = self.jobs.remove(&number) {
             self.open.set(number..number + 1, job.open());
             self.schedule.jobs.insert((due, number, job.key));
-            self.schedule.set_timer(now, wall);
+            self.schedule.set_timer(now, steady);
         }
     }
 
     /// Makes the [postponed](Self::postpone) jobs ready whose time has come. Call it before [`take`](Self::take).
-    pub fn release_due(&mut self, now: Instant, wall: Timestamp) {
+    pub fn release_due(&mut self, now: Instant, steady: Timestamp) {
         while let Some((due, number, key)) = self.schedule.jobs.first().copied()
-            && due <= wall
+            && due <= steady
             && !self.has_enough_jobs()
         {
             self.schedule.jobs.pop_first();
             self.bring_up(number, key);
         }
-        self.schedule.set_timer(now, wall);
+        self.schedule.set_timer(now, steady);
     }
 }

@@ -1,5 +1,6 @@
 mod attempts;
 mod backlog;
+mod clocks;
 mod lost;
 mod random;
 mod returning;

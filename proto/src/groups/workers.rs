@@ -65,6 +65,8 @@ pub(super) struct Worker {
     is_idle: bool,
     /// A job that must run alone. While that is its own, it holds one job at a time.
     single: Option<u64>,
+    /// The time for which its jobs may still run after it is lost, if it has said so.
+    keep: Duration,
 }
 
 impl Worker {
@@ -101,6 +103,10 @@ impl Worker {
     /// The end of a lease that begins now.
     fn lease_end(&self, now: Instant) -> Instant {
         now.plus(self.options.lease)
+    }
+
+    pub(super) fn keep(&self) -> Duration {
+        self.keep
     }
 
     pub(super) fn max_attempts(&self) -> u32 {
@@ -177,6 +183,7 @@ impl Workers {
             is_busy: false,
             is_idle: false,
             single: None,
+            keep: Duration::ZERO,
         };
         self.all.insert(id, worker);
         self.sort();
@@ -473,6 +480,21 @@ impl Workers {
         if let Some(worker) = self.all.get_mut(&id) {
             worker.store_wait = (now, wait.min(4 * AHEAD_TIME));
         }
+    }
+
+    pub(super) fn set_keep(&mut self, id: WorkerId, time: Duration) {
+        if let Some(worker) = self.all.get_mut(&id) {
+            worker.keep = time;
+        }
+    }
+
+    pub(super) fn keep(&self, id: WorkerId) -> Duration {
+        self.all.get(&id).map_or(Duration::ZERO, Worker::keep)
+    }
+
+    /// The workers whose jobs are kept.
+    pub(super) fn keeping(&self) -> impl Iterator<Item = &Worker> {
+        self.all.values().filter(|worker| !worker.keep.is_zero())
     }
 
     pub(super) fn set_round_trip(&mut self, id: WorkerId, round_trip: Duration) {

@@ -15,14 +15,15 @@ use super::program::SHUTDOWN_TIME;
 use super::{DAY, Life, PATIENCE, SECOND, pause};
 use crate::process_disk::{Failure, Operation};
 use crate::runtime::{
-    KEEPALIVE, Machine, Process, Task, freeze, lock, note, now, random, set_clock_back, sleep, spawn, timeout,
+    KEEPALIVE, Machine, Process, Task, freeze, lock, note, now, random, set_clock_ahead, set_clock_back,
+    sleep, spawn, timeout,
 };
 
 /// The length of the stretch of each run in which no fault excuses anything.
 const QUIET_TIME: Duration = Duration::from_secs(30);
 
 /// All of a run's together stay below the day that its end waits beyond each limit.
-const MAX_SET_BACK: Duration = Duration::from_secs(1800);
+const MAX_CLOCK_STEP: Duration = Duration::from_secs(1800);
 
 impl Life {
     /// Returns when all faults have ended, and all programs run.
@@ -121,7 +122,12 @@ impl Life {
                 machine.set_disk_delay(None);
             }
             Fault::Damage => self.ledger().damage(machine),
-            Fault::ClockBack => set_clock_back(random(|rng| rng.time(SECOND, MAX_SET_BACK))),
+            Fault::ClockBack => set_clock_back(clock_step()),
+            Fault::ClockAhead => {
+                let step = clock_step();
+                self.ledger().set_ahead.push((now(), step));
+                set_clock_ahead(step);
+            }
             Fault::Cut => {
                 self.ledger().add_span(Cause::Offline(machine), Duration::ZERO);
                 machine.cut_line();
@@ -239,6 +245,11 @@ impl Life {
         self.ledger().freeze(time);
         freeze(time);
     }
+}
+
+/// An even number of seconds. Steps that add up to less than a second are a drift to the node (NC-DSK-111).
+fn clock_step() -> Duration {
+    Duration::from_secs(random(|rng| rng.time(SECOND, MAX_CLOCK_STEP)).as_secs().next_multiple_of(2))
 }
 
 /// Few disks have a journal when a fault comes, so half of those lose its next write or sync.

@@ -85,8 +85,8 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
         ],
     },
     NotDrawn {
-        what: "dead and delayed jobs",
-        why: "The oracle expects every job to be done at once. The crossing test has both.",
+        what: "dead jobs",
+        why: "The oracle expects every job to be done. The crossing test has them.",
         options: &[],
     },
     NotDrawn {
@@ -110,8 +110,8 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
         options: &[],
     },
     NotDrawn {
-        what: "clocks that differ between machines, or that are set ahead",
-        why: "All machines share one clock, by which the oracle judges ages. The store's tests set it both ways.",
+        what: "clocks that differ between machines, or that are set forward together with a reboot",
+        why: "All machines share one clock. After a reboot, only that tells how long a machine was off.",
         options: &[],
     },
     NotDrawn {

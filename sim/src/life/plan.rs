@@ -31,6 +31,8 @@ pub(super) enum Fault {
     Damage,
     /// The clocks are set back.
     ClockBack,
+    /// The clocks are set forward.
+    ClockAhead,
     Cut,
     Outage,
     SlowLink,
@@ -70,6 +72,7 @@ impl Fault {
             Fault::SlowDisk => "slow disks",
             Fault::Damage => "damages",
             Fault::ClockBack => "clocks set back",
+            Fault::ClockAhead => "clocks set forward",
             Fault::Cut => "cuts",
             Fault::Outage => "outages",
             Fault::SlowLink => "slow links",
@@ -359,6 +362,10 @@ impl Plan {
         let mut faults = vec![Fault::Restart];
         faults.extend(Fault::OTHERS.into_iter().filter(|_| rng.percent(share)));
         keep_clock_for_restores(&mut faults);
+        // After a reboot, nothing tells a clock that was set forward from the time that the machine was off.
+        if faults.contains(&Fault::ClockBack) && !faults.contains(&Fault::PowerCut) {
+            faults.push(Fault::ClockAhead);
+        }
         let orders = [
             Order::Set,
             Order::Repeat,

@@ -298,6 +298,11 @@ pub fn set_clock_back(time: Duration) {
     with(|world| world.clock.jump(-(time.as_nanos() as i64)));
 }
 
+/// Sets the clocks of all machines forward.
+pub fn set_clock_ahead(time: Duration) {
+    with(|world| world.clock.jump(time.as_nanos() as i64));
+}
+
 /// Waits for some time.
 pub async fn sleep(time: Duration) {
     timeout(time, std::future::pending::<()>()).await;

@@ -16,6 +16,7 @@ use netchan_store::{Commit, Store, StoreError, StoreOptions};
 
 use super::executor::{drop_tasks, now, random, sleep, spawn, spawn_in, timeout, with};
 use super::lock;
+use crate::clock::BootedClock;
 use crate::process_disk::{Changes, Failure, NextFailure, ProcessDisk};
 
 /// The data directory of every machine. No real file can be there, so a node finds none of those that it keeps beside its store.
@@ -42,6 +43,7 @@ pub(super) struct Machines {
     holders: BTreeMap<Machine, Process>,
     running: BTreeMap<Process, Running>,
     started: u64,
+    reboots: BTreeMap<Machine, u64>,
     observer: Option<Rc<Observer>>,
 }
 
@@ -96,6 +98,14 @@ impl Machine {
         })
     }
 
+    /// The clock of a process that starts now.
+    pub(super) fn clock(self) -> Arc<BootedClock> {
+        with(|world| {
+            let reboots = world.machines.reboots.get(&self).copied().unwrap_or(0);
+            Arc::new(BootedClock { clock: Arc::clone(&world.clock), boot: reboots << 8 | u64::from(self.0) })
+        })
+    }
+
     fn next_failure(self) -> NextFailure {
         with(|world| Arc::clone(world.machines.failures.entry(self).or_default()))
     }
@@ -129,7 +139,7 @@ impl Machine {
 
     /// Opens a store on a copy of the disk, as it would be after a kill.
     pub fn copy_of_store(self) -> Store {
-        let (disk, clock) = (self.disk().fork(0), with(|world| Arc::clone(&world.clock)));
+        let (disk, clock) = (self.disk().fork(0), self.clock());
         disk.set_capacity(u64::MAX);
         let options =
             StoreOptions { commit: Commit::Manual, clock, seed: Some(0), ..StoreOptions::default() };
@@ -169,6 +179,7 @@ impl Machine {
         let all: Vec<Process> = with(|world| world.machines.running.keys().copied().collect());
         all.into_iter().filter(|process| process.machine == self).for_each(Process::kill);
         disk.crash();
+        with(|world| *world.machines.reboots.entry(self).or_default() += 1);
         with(|world| world.machines.disks.insert(self, disk));
     }
 }
@@ -286,7 +297,7 @@ pub(super) fn open_directory(options: StoreOptions) -> Result<Location, Error> {
 }
 
 pub(super) fn simulated(options: StoreOptions) -> StoreOptions {
-    let clock = with(|world| Arc::clone(&world.clock));
+    let clock = Process::current().machine.clock();
     let seed = Some(random(|rng| rng.number()));
     StoreOptions { commit: Commit::Manual, clock, seed, ..options }
 }

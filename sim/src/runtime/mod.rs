@@ -37,7 +37,8 @@ use netchan_store::{Store, StoreOptions};
 pub use self::bucket::{bucket, set_bucket_faults};
 use self::executor::{SimTimer, with};
 pub use self::executor::{
-    Task, block_on, freeze, note, now, random, set_clock_back, sleep, spawn, timeout, wall_time,
+    Task, block_on, freeze, note, now, random, set_clock_ahead, set_clock_back, sleep, spawn, timeout,
+    wall_time,
 };
 pub use self::machine::{DATA_DIR, Machine, Process, observe, terminated};
 pub use self::sockets::KEEPALIVE;
@@ -176,7 +177,8 @@ impl Runtime for Sim {
     }
 
     fn adapt(config: NodeConfig) -> NodeConfig {
-        let (clock, seed) = with(|world| (Arc::clone(&world.clock), world.rng.number()));
+        let clock = Process::current().machine.clock();
+        let seed = with(|world| world.rng.number());
         NodeConfig { clock, seed: Some(seed), ..config }
     }
 }

@@ -26,7 +26,7 @@ use netchan_proto::{Durability, Epoch, Offset, Timestamp};
 
 use super::committer::{CommitTarget, Effort, Timer};
 use super::handle::LogCore;
-use super::log_clock::{self, ClockChange};
+use super::log_clock::{self, ClockFile};
 use super::state::{Refusal, SpaceLimit, State};
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
@@ -100,7 +100,7 @@ impl LogCore {
     }
 
     /// Saves the changes of the clock, by which the times of unwritten records are understood.
-    pub(super) fn save_clock(&self, changes: Vec<ClockChange>) -> Result<(), WriteFailure> {
+    pub(super) fn save_clock(&self, changes: ClockFile) -> Result<(), WriteFailure> {
         let saved = log_clock::save(&*self.env.disk, &self.dir, &changes);
         saved.map_err(into_io_error).map_err(retryable("saving the clock of the log at"))?;
         locked(&self.state).queue.times.set_saved(changes);

@@ -1,8 +1,11 @@
 //! How far a reader is behind the visible end. For monitoring, so it is approximate and reads no batch.
 
+use std::time::Duration;
+
 use netchan_proto::{Offset, Timestamp};
 
 use super::handle::Log;
+use super::log_clock::Reading;
 use crate::sync::locked;
 
 /// What is between an offset and the visible end.
@@ -44,6 +47,28 @@ impl Log {
     #[must_use]
     pub fn sent_at(&self, time: Timestamp) -> Timestamp {
         locked(&self.0.state).queue.times.sent_at(time)
+    }
+
+    /// The time that has passed since the record with this time was sent, whatever the clock was set to. Waits for the disk if it finds that
+    /// the clock was set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn age_of(&self, time: Timestamp) -> Duration {
+        let mut state = locked(&self.0.state);
+        let times = &mut state.queue.times;
+        let now = Reading::new(&*self.0.env.options.clock);
+        let was_saved = times.is_saved();
+        times.see(now);
+        let age = now.time().since(times.sent_at(time));
+        if was_saved && !times.is_saved() {
+            drop(state);
+            // After a reboot, nothing else would tell this change from time that has passed.
+            let writer = locked(&self.0.writer);
+            if !writer.is_stopped {
+                self.0.see_clock(now.time());
+            }
+        }
+        age
     }
 }
 

@@ -7,13 +7,15 @@
 //!
 //! What the clock did is a list of [`ClockChange`]s, forward and back. With them the age of a record is the time that has passed, and
 //! not what the clock was set by. The list is stored in the channel's directory before any record that has its time by it.
+//!
+//! A log with delayed jobs also stores an [`Anchor`]. With that it measures a change that happened while it was not open.
 
 use std::time::Duration;
 
 use netchan_proto::Timestamp;
 
 use crate::StoreError;
-use crate::clock::Clock;
+use crate::clock::{Clock, nanos};
 use crate::disk::Disk;
 use crate::meta::{self, failed, join, seal, unseal};
 
@@ -44,6 +46,10 @@ const MAX_STEP: i128 = 1 << 42;
 /// The most changes that are remembered. Searches from before the oldest one go by the times that records have.
 const MAX_CHANGES: usize = 64;
 const _: () = assert!(MAGIC.len() + MAX_CHANGES * CHANGE_LEN + 4 < meta::SMALL_MAX, "the file is read whole");
+/// An anchor is replaced when the clocks have drifted from it by more than this, in nanoseconds. Drifts would add up to a change otherwise.
+const ANCHOR_TOLERANCE: i64 = SECOND / 4;
+/// An anchor is stored as a change after a record with this time. No log has one, so releases without anchors ignore it.
+const ANCHOR_MARK: Timestamp = Timestamp(i64::MAX);
 /// 2200-01-01. A clock that is further ahead leaves no later times for the records after it.
 const LATEST: Timestamp = Timestamp(7_258_118_400 * SECOND);
 
@@ -53,6 +59,29 @@ pub(crate) struct Reading {
     clock: Timestamp,
     /// By the steady clock, if there is one.
     steady: Option<Duration>,
+    boot: Option<u64>,
+}
+
+/// How the clock is set against the steady clock of one boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Anchor {
+    boot: u64,
+    /// The time of the clock at which the steady clock was zero.
+    origin: Timestamp,
+}
+
+impl Anchor {
+    fn is_like(self, other: Anchor) -> bool {
+        self.boot == other.boot && self.origin.0.abs_diff(other.origin.0) <= ANCHOR_TOLERANCE.unsigned_abs()
+    }
+}
+
+/// The contents of [`FILE`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ClockFile {
+    changes: Vec<ClockChange>,
+    /// The clock's setting after all changes.
+    anchor: Option<Anchor>,
 }
 
 impl Reading {
@@ -92,13 +121,17 @@ impl Reading {
                 break;
             }
         }
-        Reading { clock: now.min(LATEST), steady }
+        Reading { clock: now.min(LATEST), steady, boot: clock.boot() }
+    }
+
+    fn anchor(self) -> Option<Anchor> {
+        Some(Anchor { boot: self.boot?, origin: self.clock.plus_nanos(-nanos(self.steady?)) })
     }
 }
 
 /// A moment at which the clock was set, or at which it caught up with the times of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ClockChange {
+struct ClockChange {
     /// The time of the newest record before the change.
     newest: Timestamp,
     /// What the clock would have shown without the change, or an earlier time.
@@ -137,8 +170,9 @@ pub(super) struct LogClock {
     newest: Timestamp,
     /// Oldest first.
     changes: Vec<ClockChange>,
-    /// The changes on disk.
-    saved: Vec<ClockChange>,
+    /// Set from the first delayed job on.
+    anchor: Option<Anchor>,
+    saved: ClockFile,
     /// The clock and the steady clock when they were last compared.
     compared: Option<(Timestamp, Duration)>,
     /// Until the clock shows this, it is not compared if it goes on from the newest record. `MIN` while times are ahead of the clock.
@@ -148,10 +182,19 @@ pub(super) struct LogClock {
 
 impl LogClock {
     /// The clock of a log whose newest record has the time `newest`, with the changes on disk.
-    pub(super) fn new(newest: Timestamp, saved: Vec<ClockChange>, is_partition: bool) -> LogClock {
-        // Changes after records that a crash has taken.
-        let changes = saved.iter().copied().take_while(|change| change.newest <= newest).collect();
-        LogClock { newest, changes, saved, compared: None, compare_at: Timestamp::MIN, is_partition }
+    pub(super) fn new(newest: Timestamp, saved: ClockFile, is_partition: bool) -> LogClock {
+        // Changes after records that a crash has taken do not count. The anchor goes back before them, so that they are measured again.
+        let kept = saved.changes.iter().take_while(|change| change.newest <= newest).count();
+        let changes = saved.changes[..kept].to_vec();
+        let undo =
+            |origin| saved.changes[kept..].iter().rfold(origin, |origin, change| change.undone(origin));
+        let anchor = saved.anchor.map(|anchor| Anchor { origin: undo(anchor.origin), ..anchor });
+        LogClock { newest, changes, anchor, saved, compared: None, compare_at: Timestamp::MIN, is_partition }
+    }
+
+    /// Returns true if the log has had delayed jobs, and was last opened in another boot than that of `reading`.
+    pub(super) fn is_anchored_before(&self, reading: Reading) -> bool {
+        self.anchor.is_some_and(|anchor| Some(anchor.boot) != reading.boot)
     }
 
     /// The time of the newest record.
@@ -183,6 +226,16 @@ impl LogClock {
         now
     }
 
+    /// The time of the next record, which is a delayed job. The shortcut of [`read`](Self::read) can miss that the clock was set back, which
+    /// would make the job seem older.
+    #[cold]
+    pub(super) fn read_for_delay(&mut self, clock: &dyn Clock) -> Timestamp {
+        let now = Reading::new(clock);
+        let time = self.read_compared(now);
+        self.anchor = self.anchor.or(now.anchor());
+        time
+    }
+
     #[cold]
     fn read_compared(&mut self, now: Reading) -> Timestamp {
         self.see(now);
@@ -197,6 +250,9 @@ impl LogClock {
             self.compare(now);
         }
         self.compared = now.steady.map(|steady| (now.clock, steady));
+        if self.anchor.is_some_and(|anchor| !now.anchor().is_some_and(|new| new.is_like(anchor))) {
+            self.anchor = now.anchor();
+        }
         let is_ahead = self.changes.last().is_some_and(|change| change.slowness > 1);
         self.compare_at = match now.steady {
             _ if is_ahead => Timestamp::MIN,
@@ -205,13 +261,19 @@ impl LogClock {
         };
     }
 
-    fn compare(&mut self, Reading { clock: now, steady }: Reading) {
-        let measured = self.compared.zip(steady).map(|((clock, before), steady)| {
+    fn compare(&mut self, Reading { clock: now, steady, boot }: Reading) {
+        let last = self.changes.last();
+        let sent = last.map_or(self.newest, |change| change.clock_at(self.newest));
+        // The anchor was still right at the newest record, so only the time since then can have added a drift.
+        let anchored = self.anchor.filter(|anchor| Some(anchor.boot) == boot).zip(steady);
+        let anchored = anchored.map(|(Anchor { origin, .. }, steady)| {
+            let then = sent.since(origin).min(steady);
+            (origin.plus_nanos(nanos(then)), then)
+        });
+        let measured = self.compared.or(anchored).zip(steady).map(|((clock, before), steady)| {
             let passed = i64::try_from(steady.saturating_sub(before).as_nanos()).unwrap_or(i64::MAX);
             (clock.plus_nanos(passed), TOLERANCE + passed / MAX_DRIFT)
         });
-        let last = self.changes.last();
-        let sent = last.map_or(self.newest, |change| change.clock_at(self.newest));
         let (before, is_changed) = match measured {
             Some((expected, tolerance)) => (expected, now.0.abs_diff(expected.0) > tolerance.unsigned_abs()),
             None => (sent, now.plus_nanos(TOLERANCE) < sent || now > sent.plus_nanos(MAX_PAUSE)),
@@ -317,16 +379,16 @@ impl LogClock {
     }
 
     pub(super) fn is_saved(&self) -> bool {
-        self.changes == self.saved
+        self.changes == self.saved.changes && self.anchor == self.saved.anchor
     }
 
-    /// The changes, if they differ from those on disk.
-    pub(super) fn unsaved(&self) -> Option<Vec<ClockChange>> {
-        (!self.is_saved()).then(|| self.changes.clone())
+    /// The file's new contents, if they differ from those on disk.
+    pub(super) fn unsaved(&self) -> Option<ClockFile> {
+        (!self.is_saved()).then(|| ClockFile { changes: self.changes.clone(), anchor: self.anchor })
     }
 
-    pub(super) fn set_saved(&mut self, changes: Vec<ClockChange>) {
-        self.saved = changes;
+    pub(super) fn set_saved(&mut self, file: ClockFile) {
+        self.saved = file;
     }
 }
 
@@ -342,15 +404,32 @@ fn common_time(next: Timestamp, now: Timestamp) -> Timestamp {
 }
 
 /// The changes in the log's directory; none if the file is missing or damaged.
-pub(super) fn load(disk: &dyn Disk, dir: &str) -> Result<Vec<ClockChange>, StoreError> {
+pub(super) fn load(disk: &dyn Disk, dir: &str) -> Result<ClockFile, StoreError> {
     let bytes = meta::read_small(disk, &join(dir, FILE))?;
-    Ok(bytes.as_deref().and_then(decode).unwrap_or_default())
+    let mut changes = bytes.as_deref().and_then(decode).unwrap_or_default();
+    let anchor = changes.pop_if(|last| last.newest == ANCHOR_MARK);
+    let anchor = anchor.map(|entry| Anchor { boot: entry.time.0.cast_unsigned(), origin: entry.clock });
+    Ok(ClockFile { changes, anchor })
 }
 
 /// Replaces the changes in the log's directory, durably.
-pub(super) fn save(disk: &dyn Disk, dir: &str, changes: &[ClockChange]) -> Result<(), StoreError> {
-    if !changes.is_empty() {
-        return meta::replace(disk, dir, FILE, &encode(changes));
+pub(super) fn save(disk: &dyn Disk, dir: &str, file: &ClockFile) -> Result<(), StoreError> {
+    let mut entries = file.changes.clone();
+    entries.extend(file.anchor.map(|Anchor { boot, origin }| ClockChange {
+        newest: ANCHOR_MARK,
+        before: origin,
+        clock: origin,
+        time: Timestamp(boot.cast_signed()),
+        slowness: 1,
+        is_measured: false,
+    }));
+    if !entries.is_empty() {
+        return meta::replace(
+            disk,
+            dir,
+            FILE,
+            &encode(&entries[entries.len().saturating_sub(MAX_CHANGES)..]),
+        );
     }
     let path = join(dir, FILE);
     match disk.remove_file(&path) {
@@ -361,7 +440,7 @@ pub(super) fn save(disk: &dyn Disk, dir: &str, changes: &[ClockChange]) -> Resul
 
 /// How far the times of new records in the log's directory are ahead of the clock that shows `now`; zero if they are not.
 pub(crate) fn time_ahead(disk: &dyn Disk, dir: &str, now: Timestamp) -> Result<Duration, StoreError> {
-    let changes = load(disk, dir)?;
+    let changes = load(disk, dir)?.changes;
     let ahead = changes.last().filter(|change| change.slowness > 1 && change.time > now);
     Ok(ahead.map_or(Duration::ZERO, |change| change.time_at(now.max(change.clock)).since(now)))
 }

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use netchan_proto::batch::known_headers::JOB_DELAY;
+use netchan_proto::batch::record::Headers;
 use netchan_proto::batch::{AtomicBatch, BatchBuilder};
 use netchan_proto::limits::BATCH_TARGET;
 use netchan_proto::{Offset, ProducerId, RecordRef, Timestamp};
@@ -125,7 +127,10 @@ impl BatchQueue {
         from: Option<(ProducerId, u64)>,
         clock: &dyn Clock,
     ) {
-        let time = if self.clock_left == 0 || self.open.is_none() {
+        let time = if Headers::decode(record.headers).has(JOB_DELAY) {
+            self.clock_left = 1;
+            self.times.read_for_delay(clock)
+        } else if self.clock_left == 0 || self.open.is_none() {
             self.read_clock(clock)
         } else {
             self.times.tick()
@@ -161,7 +166,8 @@ impl BatchQueue {
     /// Takes the records out of `batch`, and adds them as one batch that begins at `offset`.
     pub(super) fn push_atomic(&mut self, offset: Offset, batch: &mut AtomicBatch, clock: &dyn Clock) {
         self.close_batch();
-        if let Some(batch) = batch.take(offset, self.times.read(clock)) {
+        let time = if batch.has_delay() { self.times.read_for_delay(clock) } else { self.times.read(clock) };
+        if let Some(batch) = batch.take(offset, time) {
             self.times.tick_to(batch.last_time());
             self.backlog.add(batch.byte_len());
             self.full.push_back(batch);

@@ -19,7 +19,7 @@ use super::epochs::Epochs;
 use super::handle::{Env, LogCore};
 use super::idle::IdleLog;
 use super::keys::state::KeyIndex;
-use super::log_clock::{self, ClockChange, LogClock, Reading};
+use super::log_clock::{self, ClockFile, LogClock, Reading};
 use super::pins::PinnedLog;
 use super::producers::Producers;
 use super::scan::{Checked, Location, Window, check, search};
@@ -122,6 +122,8 @@ pub(crate) struct Past<'a> {
     pub(crate) idle: Option<&'a IdleLog>,
     /// An earlier look at the clock. Changes of the clock since then make no record older.
     pub(crate) clock: Option<Reading>,
+    /// The look at the clock with which the store was opened. It takes the place of `clock` for a log with delayed jobs.
+    pub(crate) started: Option<Reading>,
 }
 
 /// Opens the log in `dir`, and creates its first segment if there is none.
@@ -137,7 +139,7 @@ pub(crate) fn open(
     let mut bases: Vec<Offset> = names.iter().filter_map(|name| segment::base_of(name)).collect();
     bases.sort_unstable();
     let has_clock = names.iter().any(|name| name == log_clock::FILE);
-    let clock_changes = if has_clock { log_clock::load(disk, dir)? } else { Vec::new() };
+    let clock_changes = if has_clock { log_clock::load(disk, dir)? } else { ClockFile::default() };
     let is_new = bases.is_empty() && closed.durable == Offset::ZERO;
     let segments = bases.into_iter().map(|base| Arc::new(Segment::new(dir, base))).collect();
 
@@ -159,7 +161,7 @@ struct Recovery<'a> {
     meta: &'a Meta,
     past: Past<'a>,
     segments: Vec<Arc<Segment>>,
-    clock_changes: Vec<ClockChange>,
+    clock_changes: ClockFile,
 }
 
 impl Recovery<'_> {
@@ -212,7 +214,11 @@ impl Recovery<'_> {
         }
         let is_partition = partition_count(&self.meta.options).is_some();
         let mut times = LogClock::new(end.last_time, self.clock_changes.clone(), is_partition);
-        self.past.clock.into_iter().for_each(|earlier| times.see(earlier));
+        // After a reboot the clock is believed as it was at the start, so that setting it since has made no job due.
+        let started = self.past.started.filter(|started| {
+            times.is_anchored_before(*started) && !started.is_ahead_of(&*self.env.options.clock)
+        });
+        self.past.clock.or(started).into_iter().for_each(|earlier| times.see(earlier));
         times
     }
 

@@ -41,6 +41,14 @@ pub(crate) fn steady_time() -> Option<Duration> {
     Some(Duration::new(u64::try_from(time.tv_sec).ok()?, u32::try_from(time.tv_nsec).ok()?))
 }
 
+/// Identifies the moment from which [`steady_time`] counts. Only Linux has these files.
+pub(crate) fn boot_id() -> Option<u64> {
+    let mut id = std::fs::read("/proc/sys/kernel/random/boot_id").ok().filter(|id| !id.is_empty())?;
+    // A container can have a steady clock that is shifted against that of its machine.
+    id.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
+    Some(netchan_proto::partition::key_hash(&id))
+}
+
 pub(crate) fn max_open_files() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }

@@ -52,6 +52,11 @@ pub(crate) fn steady_time() -> Option<Duration> {
     Some(START.elapsed())
 }
 
+/// [`steady_time`] counts from a moment in this process.
+pub(crate) fn boot_id() -> Option<u64> {
+    None
+}
+
 pub(crate) fn max_open_files() -> Option<u64> {
     None
 }

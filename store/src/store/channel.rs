@@ -341,7 +341,7 @@ impl Store {
         env.journal.restore(meta.id)?;
         let note = self.close_note(meta.id).unwrap_or_default();
         let closed = CloseNote { durable: note.durable.max(slot.durable), ..note };
-        let past = Past { closed, idle: slot.idle.as_deref(), clock };
+        let past = Past { closed, idle: slot.idle.as_deref(), clock, started: Some(self.0.opened) };
         let log = Log(crate::log::open(env, &directory::path(meta.id), meta, past)?);
         if self.has_index(meta.id) {
             log.0.begin_index();

@@ -1,10 +1,10 @@
 //! The age of records when the clock is set: it is the time that passed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netchan_proto::{AsRecord, Durability, Offset, Start, Timestamp};
+use netchan_proto::{AsRecord, Durability, NewRecord, Offset, Start, Timestamp};
 use netchan_store::disk::SimDisk;
 use netchan_store::{Clock, Log, LogOptions, Retention, Store, StoreOptions};
 
@@ -21,6 +21,7 @@ const NOW: i64 = 1_767_225_600 * SECOND;
 struct Clocks {
     steady: AtomicI64,
     set_by: AtomicI64,
+    boot: AtomicU64,
 }
 
 impl Clock for Clocks {
@@ -30,6 +31,10 @@ impl Clock for Clocks {
 
     fn steady(&self) -> Option<Duration> {
         Some(Duration::from_nanos(self.steady.load(Ordering::Relaxed).unsigned_abs()))
+    }
+
+    fn boot(&self) -> Option<u64> {
+        Some(self.boot.load(Ordering::Relaxed))
     }
 }
 
@@ -69,6 +74,17 @@ impl Machine {
     fn send(&self, text: &str) {
         self.log.append(&text.as_record()).unwrap();
         self.store.run_commits(self.clocks.now());
+    }
+
+    /// Sends a delayed job, and returns its time.
+    fn send_job(&self) -> Timestamp {
+        let offset = self.log.append(&NewRecord::new("job").delay(Duration::ZERO).as_record()).unwrap();
+        self.store.run_commits(self.clocks.now());
+        read_from(&self.log, offset, 1 << 20).0[0].timestamp
+    }
+
+    fn hours_since(&self, time: Timestamp) -> f64 {
+        (self.log.age_of(time).as_secs_f64() / 36.0).round() / 100.0
     }
 
     /// The records that are found as those of the last `time`.
@@ -173,4 +189,49 @@ fn short_programs_remove_old_records_too() {
     }
     let first = machine.log.first().0;
     assert!((28..=33).contains(&first), "40 days, of which a week is kept: the first record is {first}");
+}
+
+// NC-DSK-196
+#[test]
+fn a_delayed_job_ages_by_the_time_that_has_passed_also_if_the_clock_is_set_between_two_runs() {
+    for step in [-400 * DAY, -DAY, -HOUR, 60 * SECOND, DAY, 400 * DAY] {
+        let mut machine = Machine::new(NOW);
+        machine.clocks.steady.store(100 * DAY, Ordering::Relaxed);
+        let job = machine.send_job();
+        for hours in [2.0, 4.0, 6.0] {
+            machine.store.close();
+            machine.clocks.steady.fetch_add(2 * HOUR, Ordering::Relaxed);
+            machine.clocks.set_by.fetch_add(step, Ordering::Relaxed);
+            (machine.store, machine.log) = open_channel(&machine.disk, &machine.clocks);
+            assert_eq!(machine.hours_since(job), hours, "{step}");
+        }
+    }
+}
+
+// NC-DSK-196
+#[test]
+fn after_a_reboot_the_clock_tells_how_long_the_machine_was_off_unless_it_is_behind() {
+    for (clock, hours) in [(NOW + 3 * DAY, 48.0), (0, 0.0)] {
+        let mut machine = Machine::new(NOW);
+        let job = machine.send_job();
+        machine.set(NOW + DAY);
+        assert_eq!(machine.hours_since(job), 0.0);
+        machine.store.close();
+        machine.clocks.boot.store(1, Ordering::Relaxed);
+        machine.set(clock);
+        (machine.store, machine.log) = open_channel(&machine.disk, &machine.clocks);
+        assert_eq!(machine.hours_since(job), hours);
+        machine.wait(HOUR);
+        assert_eq!(machine.hours_since(job), hours + 1.0);
+    }
+}
+
+// NC-DSK-196
+#[test]
+fn a_delayed_job_is_new_also_if_the_clock_is_set_back_to_just_after_the_previous_record() {
+    let machine = Machine::new(NOW);
+    machine.send("before");
+    machine.clocks.steady.fetch_add(HOUR, Ordering::Relaxed);
+    machine.set(NOW + SECOND / 2);
+    assert_eq!(machine.hours_since(machine.send_job()), 0.0);
 }

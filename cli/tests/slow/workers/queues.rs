@@ -82,10 +82,35 @@ fn delayed_jobs_run_at_their_time_also_after_a_restart() {
         worker.wait().success();
     }
     assert!(began.elapsed() >= Duration::from_secs(4) && exists(&dir, "tomorrow.1").is_none());
+}
 
-    dir.send_lines("jobs.dead --delay 1d -H job=0 -H attempts=1 -H reason=none", &["again"]);
+/// NC-WRK-086
+#[test]
+fn a_dead_job_that_is_put_back_obeys_its_new_delay_and_not_its_old_one() {
+    let dir = TestDir::new();
+    let _node = dir.serve("");
+    let delayed = |channel| info(&dir, channel)["groups"][0]["delayed"].as_u64().unwrap();
+    let labels = r#""job":"0","attempts":"1","reason":"none""#;
+    let never_delayed = format!(r#"{{"payload":"a","headers":{{{labels}}}}}"#);
+    let once_delayed = format!(r#"{{"payload":"b","headers":{{{labels},"job-delay":"86400000"}}}}"#);
+    dir.send_lines("jobs.dead --json", &[&never_delayed, &once_delayed]);
     dir.run("work jobs.dead --no-follow -- cat").success();
-    assert_eq!(payloads(&dir, "jobs.dead.results"), ["again".to_owned()].into());
+    assert_eq!(payloads(&dir, "jobs.dead.results").len(), 2);
+
+    dir.run("create copied --queue").success();
+    dir.run("copy jobs.dead copied --append").success();
+    assert_eq!(delayed("copied"), 0);
+
+    dir.send_lines("piped --queue --json", &[&never_delayed, &once_delayed]);
+    assert_eq!(delayed("piped"), 0);
+    dir.send_lines("piped --json --delay 1h", &[&never_delayed, &once_delayed]);
+    assert_eq!(delayed("piped"), 2);
+    dir.send_lines("piped --json", &[&once_delayed.replacen('{', r#"{"delay":3600,"#, 1)]);
+    assert_eq!(delayed("piped"), 3);
+
+    dir.send_lines("soon --json --delay 1ms", &[&once_delayed]);
+    dir.run("work soon --no-follow --retries 0 -- false").success();
+    assert_eq!(header(&records(&dir, "soon.dead")[0], "job-delay"), "1");
 }
 
 /// NC-WRK-013

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::held::Held;
 use super::queues::Queues;
-use super::request::{Action, Answer};
+use super::request::{Action, Answer, Assign};
 use super::table::{Id, Stale, Table};
 use crate::limits::TIMEOUT;
 use crate::response::{JSON, Refusal, Response, typed};
@@ -18,7 +18,8 @@ use crate::stream::Payload;
 
 /// An answer that the node is storing.
 struct Settling {
-    id: Id,
+    /// `None` for a renewal, after which the job stays open.
+    id: Option<Id>,
     stored: BoxFuture<'static, Result<(), Error>>,
 }
 
@@ -109,7 +110,7 @@ async fn settle(queues: Weak<Queues>, begun: Vec<Begun>, _body: Payload) -> Repl
 /// Waits for the node, and notes the outcome for a client that repeats its answer.
 async fn finish(queues: &Weak<Queues>, Settling { id, stored }: Settling) -> Result<(), Error> {
     let stored = stored.await;
-    if let Some(queues) = queues.upgrade() {
+    if let Some((id, queues)) = id.zip(queues.upgrade()) {
         match stored {
             Ok(()) => queues.table().remove(id),
             Err(_) => queues.table().lose(id),
@@ -127,16 +128,25 @@ fn begin(
     let (id, held) = table.find(name, receipt)?;
     // The shared worker may have a later attempt by now, and the node would count this answer for that one (NC-WRK-064).
     if held.job.is_lost() {
-        table.lose(id).into_iter().for_each(Held::expire);
+        match table.take_back(id) {
+            // The client works on until it has this reply, which may never reach it.
+            Some((held, left))
+                if matches!(action, Action::Renew(_)) && held.worker.assign == Assign::ByKey =>
+            {
+                held.interrupt(left);
+            }
+            Some((held, _)) => held.expire(),
+            None => {}
+        }
         return Err(Stale::Lost);
     }
     Ok(match action {
         Action::Renew(lease) => {
-            table.renew(id, lease);
-            None
+            let stored = table.renew(id, lease).and_then(|(held, lease)| held.worker.keep(&held.job, lease));
+            stored.map(|stored| Settling { id: None, stored })
         }
         Action::Settle(outcome) => {
-            table.begin_answer(id).map(|held| Settling { id, stored: held.settle(outcome) })
+            table.begin_answer(id).map(|held| Settling { id: Some(id), stored: held.settle(outcome) })
         }
     })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use netchan::workers::Job;
 use netchan::{AsRecord, Error, RecordRef};
-use netchan_proto::limits::{KEY_CONTACT_TIME, RETURN_TIME};
+use netchan_proto::limits::RETURN_TIME;
 use serde::de::IgnoredAny;
 
 use super::request::{Assign, Outcome};
@@ -59,10 +59,10 @@ impl Held {
         if self.worker.assign == Assign::ByKey { RETURN_TIME } else { Duration::ZERO }
     }
 
-    /// The service stops while the client may still work. By key the job waits as after a crash, so that its key stays in order.
-    pub(super) fn interrupt(self) {
+    /// The job goes back while the client may still work. By key it waits for the rest of the lease, so that its key stays in order.
+    pub(super) fn interrupt(self, lease_left: Duration) {
         drop(match self.worker.assign {
-            Assign::ByKey => self.job.later(KEY_CONTACT_TIME + RETURN_TIME),
+            Assign::ByKey => self.job.later(lease_left + RETURN_TIME),
             Assign::Any | Assign::InTurn => self.job.give_back(),
         });
     }

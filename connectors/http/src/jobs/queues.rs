@@ -96,7 +96,7 @@ impl Queues {
 
     /// Returns all jobs to the node, whose shutdown would otherwise wait for them.
     pub(crate) fn close(&self) {
-        self.table().lose_all().into_iter().for_each(Held::interrupt);
+        self.table().lose_all().into_iter().for_each(|(held, lease_left)| held.interrupt(lease_left));
         lock(&self.workers).clear();
     }
 

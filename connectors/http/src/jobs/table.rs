@@ -4,6 +4,7 @@
 //! another channel, or from before a restart, can be taken for one of its own.
 //!
 //! The table is in memory only. A job counts as done when the node has stored its answer, so after a crash all others run again.
+//! By key, the node stores the length of the longest lease, and waits that long first.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
@@ -105,12 +106,18 @@ impl<J> Table<J> {
         }
     }
 
-    /// Begins a lease again. A new length also holds for later renewals.
-    pub(super) fn renew(&mut self, id: Id, lease: Option<Duration>) {
-        if let Some(open) = self.open.get_mut(&id) {
-            open.lease = lease.unwrap_or(open.lease);
-            open.since = Instant::now();
-        }
+    /// Begins a lease again, and returns its job and its length. A new length also holds for later renewals.
+    pub(super) fn renew(&mut self, id: Id, lease: Option<Duration>) -> Option<(&J, Duration)> {
+        let open = self.open.get_mut(&id)?;
+        open.lease = lease.unwrap_or(open.lease);
+        open.since = Instant::now();
+        Some((open.job.as_ref()?, open.lease))
+    }
+
+    /// Like [`lose`](Self::lose), and returns the rest of the job's lease too.
+    pub(super) fn take_back(&mut self, id: Id) -> Option<(J, Duration)> {
+        let left = self.open.get(&id).map(|open| open.lease.saturating_sub(open.since.elapsed()))?;
+        Some((self.lose(id)?, left))
     }
 
     /// Takes a job out for its answer. Its receipt is pending until [`remove`](Self::remove) or [`lose`](Self::lose).
@@ -136,18 +143,19 @@ impl<J> Table<J> {
     /// Takes out the jobs whose leases have been over for their `grace`.
     pub(super) fn lose_expired(&mut self, grace: impl Fn(&J) -> Duration) -> Vec<J> {
         let now = Instant::now();
-        self.lose_if(|job, until| until + grace(job) <= now)
+        self.lose_if(|job, until| until + grace(job) <= now).into_iter().map(|(job, _)| job).collect()
     }
 
-    pub(super) fn lose_all(&mut self) -> Vec<J> {
+    /// Takes out all jobs, each with the rest of its lease.
+    pub(super) fn lose_all(&mut self) -> Vec<(J, Duration)> {
         self.lose_if(|_, _| true)
     }
 
-    fn lose_if(&mut self, is_lost: impl Fn(&J, Instant) -> bool) -> Vec<J> {
+    fn lose_if(&mut self, is_lost: impl Fn(&J, Instant) -> bool) -> Vec<(J, Duration)> {
         let is_lost =
             |open: &Open<J>| open.job.as_ref().is_some_and(|job| is_lost(job, open.since + open.lease));
         let ids: Vec<Id> = self.open.iter().filter(|(_, open)| is_lost(open)).map(|(id, _)| *id).collect();
-        ids.into_iter().filter_map(|id| self.lose(id)).collect()
+        ids.into_iter().filter_map(|id| self.take_back(id)).collect()
     }
 }
 

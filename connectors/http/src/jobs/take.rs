@@ -8,14 +8,14 @@ use hyper::StatusCode;
 use netchan::{ChannelName, Epoch, LogId, Position, Record};
 use netchan_formats::{Encoder, Escape, Style};
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Call;
 use super::held::Held;
 use super::queues::refusal;
 use super::request::Take;
 use super::worker::{self, FRESH_TIME, Gathered, Gone, SharedWorker, Stock};
-use crate::limits::JOB_PAGE;
+use crate::limits::{JOB_PAGE, TIMEOUT};
 use crate::response::{JSON, Refusal, Response, typed};
 
 /// A shorter wait could end before the node has stored that it hands a job out. A client that never waits would then never get one.
@@ -68,6 +68,10 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
             turn = worker.gather_in_turn(take.max, times.ready + FRESH_TIME, until) => turn,
         };
         worker.learn_type(&queues.node).await;
+        if turn.is_some() {
+            let late = |_| Refusal::unavailable("the lease is not stored yet; repeat the request");
+            timeout(TIMEOUT, worker.keep_stock(take.lease)).await.map_err(late)?;
+        }
         // The client's token may have lost its rights during the wait.
         call.permit()?;
         let Some(turn) = turn else { return Ok(response(Vec::new(), &[], false)) };

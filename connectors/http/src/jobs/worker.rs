@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use netchan::workers::{Job, Worker};
 use netchan::{AsRecord, ChannelName, Error, ErrorKind, Node, Offset};
@@ -178,6 +179,17 @@ impl SharedWorker {
         {
             self.is_json.get_or_init(|| described.content.is_some_and(|content| content.as_str() == "json"));
         }
+    }
+
+    /// By key, has the node store a client's lease, so that a crash does not end it. The future is ready when that is durable.
+    pub(super) fn keep(&self, job: &Job, lease: Duration) -> Option<BoxFuture<'static, Result<(), Error>>> {
+        if self.assign == Assign::ByKey { job.keep_for(lease) } else { None }
+    }
+
+    /// Waits until the jobs in the stock are [kept](Self::keep) for this lease. A job that is lost meanwhile tells its client so later.
+    pub(super) async fn keep_stock(&self, lease: Duration) {
+        let storing: Vec<_> = self.stock().jobs.iter().filter_map(|(job, _)| self.keep(job, lease)).collect();
+        join_all(storing).await;
     }
 
     pub(super) fn is_json(&self) -> bool {

@@ -1,6 +1,7 @@
 //! A node with its service, and a client for it.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -75,6 +76,13 @@ impl Site {
         Site::start(Node::builder(), self.stop().await).await
     }
 
+    /// Starts another site with the files that a crash of this one would leave.
+    pub(crate) async fn as_after_crash(&self) -> Site {
+        let copy = TempDir::new().unwrap();
+        copy_files(self.disk.as_ref().unwrap().1.path(), copy.path());
+        Site::start(Node::builder(), copy).await
+    }
+
     /// Stores one batch through a native sender.
     pub(crate) async fn send(&self, channel: &str, records: &[&str]) {
         self.node.sender(channel).open().await.unwrap().append(records.iter().copied()).await.unwrap();
@@ -124,6 +132,18 @@ impl Site {
     pub(crate) async fn produce(&self, (epoch, sequence): (u64, u64), headers: &[&str], body: &str) -> Reply {
         let (epoch, sequence) = (format!("producer-epoch: {epoch}"), format!("producer-seq: {sequence}"));
         self.call("POST a", &[&["producer-id: p", &epoch, &sequence], headers].concat(), body).await
+    }
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let (kind, copy) = (entry.file_type().unwrap(), to.join(entry.file_name()));
+        if kind.is_dir() {
+            std::fs::create_dir(&copy).unwrap();
+            copy_files(&entry.path(), &copy);
+        } else if kind.is_file() {
+            std::fs::copy(entry.path(), copy).unwrap();
+        }
     }
 }
 

@@ -303,6 +303,39 @@ async fn a_stop_waits_for_answers_and_costs_the_other_jobs_no_attempt() {
     assert_eq!(seen(&again), ("interrupted", 1));
 }
 
+/// NC-HTP-055
+#[tokio::test(start_paused = true)]
+async fn by_key_a_job_waits_for_the_rest_of_its_lease_after_a_stop() {
+    let mut site = Site::in_memory().await;
+    send_keyed(&site, [("k", "first"), ("k", "second")]).await;
+    let [_] = site.take_exactly("a?assign=by_key").await;
+    let began = Instant::now();
+    assert!(site.take("a?assign=by_key&wait=10").await.is_empty());
+    site.replace_service();
+    let [again] = site.take_exactly("a?assign=by_key").await;
+    assert_eq!(seen(&again).0, "first");
+    assert!((30_990..32_000).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+}
+
+/// NC-HTP-055, NC-WRK-130
+#[cfg(unix)]
+#[tokio::test]
+async fn by_key_a_lease_and_its_renewal_survive_a_crash() {
+    let survives = async |lease: u32, renewed: Option<u32>| {
+        let site = Site::new().await;
+        send_keyed(&site, [("k", "first"), ("k", "second")]).await;
+        let [job] = site.take_exactly(&format!("a?assign=by_key&lease={lease}")).await;
+        if let Some(lease) = renewed {
+            assert_eq!(site.say(&job, "renew", json!({"lease": lease})).await, "ok");
+        }
+        let began = Instant::now();
+        let [again] = site.as_after_crash().await.take_exactly("a?assign=by_key").await;
+        assert_eq!(seen(&again), ("first", 2));
+        assert!(began.elapsed() >= 9 * SECOND, "{:?}", began.elapsed());
+    };
+    tokio::join!(survives(8, None), survives(4, Some(8)));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_of_the_node_does_not_tell_clients_that_the_jobs_are_finished() {
     let site = with_jobs(&[]).await;

@@ -312,6 +312,26 @@ impl<Rt: Runtime> Job<Rt> {
         self.settled(self.returned())
     }
 
+    /// Has the node give this job and its key to nobody else for `time` after it has lost the worker or was restarted. That holds once the
+    /// result is ready, or at once if there is none.
+    ///
+    /// # Cancel safety
+    /// The node is told even if this is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keep_for(&self, time: Duration) -> Option<Rt::Output<Result<(), Error>>> {
+        let settled = self.queue.keep(self.job.id, time)?;
+        let queue = Arc::clone(&self.queue);
+        let id = self.job.id;
+        Some(Rt::try_run(async move {
+            match poll_fn(|cx| settled.poll(cx.waker())).await {
+                // An older node takes it for a late answer.
+                Err(_) if queue.poll_lost(id, None).is_pending() => Ok(()),
+                outcome => outcome,
+            }
+        }))
+    }
+
     fn settled(&self, answer: JobMessage) -> Rt::Output<Result<(), Error>> {
         let settled = self
             .is_first_answer()

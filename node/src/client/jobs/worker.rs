@@ -3,6 +3,7 @@
 //! If the connection is lost, the program goes on with its jobs. On the next one the worker says which those are, and sends the answers
 //! again that were not settled.
 
+mod keep;
 mod leases;
 mod role;
 pub(super) mod share;
@@ -93,6 +94,8 @@ struct State {
     /// Jobs that were taken and not answered, by their ids.
     taken: BTreeMap<u64, Lease>,
     contact: Contact,
+    /// The time for which the node has stored that it keeps the jobs. `None` while another one is on its way.
+    stored_keep: Option<Duration>,
     last_taken: u64,
     /// Tasks that wait for a job.
     asking: usize,

@@ -8,7 +8,8 @@ use std::ops::Range;
 use netchan_proto::{LogId, Offset, Position, Timestamp};
 use netchan_store::{Log, LogError};
 
-use crate::core::job_records::{LogPart, due};
+use crate::core::job_clock::{JobClock, later};
+use crate::core::job_records::LogPart;
 
 /// The most that are noted for a group, at 16 bytes each.
 const MAX_DELAYED: usize = 2_000_000;
@@ -18,7 +19,7 @@ pub(super) struct Delays {
     /// The records from `from` to `end` are read.
     from: Offset,
     end: Position,
-    /// The offset and the time of each job among them that is not due yet, by offsets.
+    /// The offset and the steady time of each job among them that is not due yet, by offsets.
     jobs: Vec<(u64, Timestamp)>,
 }
 
@@ -35,7 +36,8 @@ impl Delays {
     }
 
     /// Reads on, for a group that has finished all before `position`. It takes the bytes that it reads from `budget`. Blocks.
-    pub(super) fn update(&mut self, log: &Log, position: Offset, now: Timestamp, budget: &mut usize) {
+    pub(super) fn update(&mut self, log: &Log, position: Offset, clock: &JobClock, budget: &mut usize) {
+        let now = clock.steady();
         let at = |offset| Position { log: log.id(), epoch: log.epoch_before(offset), offset };
         let visible = log.visible();
         // Otherwise the group was moved back, or the log was rolled back or replaced.
@@ -46,8 +48,9 @@ impl Delays {
             let end = match LogPart::read(log, next) {
                 Ok(part) => {
                     *budget = budget.saturating_sub(part.size());
-                    let delayed = part.from(next).iter().filter_map(|job| Some((job.offset.0, due(job)?)));
-                    self.jobs.extend(delayed.filter(|(_, due)| now < *due));
+                    let delayed =
+                        part.from(next).iter().filter_map(|job| Some((job.offset.0, clock.due(log, job)?)));
+                    self.jobs.extend(delayed);
                     part.end()
                 }
                 Err(LogError::Trimmed { to, .. } | LogError::Damaged { to, .. }) => to,
@@ -65,16 +68,17 @@ impl Delays {
 
     /// The first of these records that is not delayed.
     pub(super) fn first_due(&self, records: &Range<u64>) -> Option<Offset> {
-        let later = &self.jobs[self.jobs.partition_point(|(offset, _)| *offset < records.start)..];
+        let rest = &self.jobs[self.jobs.partition_point(|(offset, _)| *offset < records.start)..];
         let in_a_row =
-            records.clone().zip(later).take_while(|(offset, (delayed, _))| offset == delayed).count();
+            records.clone().zip(rest).take_while(|(offset, (delayed, _))| offset == delayed).count();
         Some(records.start + in_a_row as u64).filter(|offset| *offset < records.end).map(Offset)
     }
 }
 
-/// The time since which a job is due. `None` if it is not due at `now`, or cannot be read. Blocks.
-pub(super) fn due_since(log: &Log, offset: Offset, now: Timestamp) -> Option<Timestamp> {
+/// The time since which a job is due, by the clock as it is set now. `None` if it is not due yet, or cannot be read. Blocks.
+pub(super) fn due_since(log: &Log, offset: Offset) -> Option<Timestamp> {
     let part = LogPart::read(log, offset).ok()?;
     let job = part.from(offset).first()?;
-    due(job).map_or(Some(log.sent_at(job.timestamp)), |due| (due <= now).then_some(due))
+    let delay = job.headers().delay().unwrap_or_default();
+    (log.age_of(job.timestamp) >= delay).then(|| later(log.sent_at(job.timestamp), delay))
 }

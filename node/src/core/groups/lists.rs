@@ -12,6 +12,7 @@ use netchan_store::{Log, Store};
 
 use super::delays::{Delays, due_since};
 use super::{DEFAULT_GROUP, Groups};
+use crate::core::job_clock::JobClock;
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -20,7 +21,7 @@ const READ_FOR_PAGE: usize = 64 << 20;
 /// The delays of a group that nobody has listed for so long are forgotten.
 const DELAYS_KEPT_FOR: Duration = Duration::from_secs(3600);
 
-/// The time of the last list, and what the lists have found.
+/// The steady time of the last list, and what the lists have found.
 pub(super) type ListedDelays = (Timestamp, Arc<Mutex<Delays>>);
 
 /// The position and the state of a group as they are stored. A queue's first group has none before its first worker.
@@ -28,12 +29,12 @@ type Stored = Option<(Position, Vec<u8>)>;
 
 impl Groups {
     /// A page of groups, also of those without workers. May wait for the disk.
-    pub(crate) fn list(&self, store: &Store, asked: &Cursors, now: Timestamp) -> GroupsReply {
+    pub(crate) fn list(&self, store: &Store, asked: &Cursors, clock: &JobClock) -> GroupsReply {
         let stored = stored_groups(store, asked);
         let more = stored.len() > MAX_CURSORS;
         let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
             let log = store.open_existing(&key.channel).ok().flatten();
-            let group = self.look(&key, log.as_ref(), stored, now, |group| info(&key, log.as_ref(), group));
+            let group = self.look(&key, log.as_ref(), stored, clock, |group| info(&key, log.as_ref(), group));
             let oldest = log.and_then(|log| log.lag(group.position).time).unwrap_or(Timestamp::MIN);
             GroupInfo { oldest, ..group }
         });
@@ -41,7 +42,7 @@ impl Groups {
     }
 
     /// Like [`list`](Self::list), with the delayed jobs, and with the usual group for each queue that has none.
-    pub(crate) fn list_queues(&self, store: &Store, asked: &Cursors, now: Timestamp) -> QueuesReply {
+    pub(crate) fn list_queues(&self, store: &Store, asked: &Cursors, clock: &JobClock) -> QueuesReply {
         let mut all = stored_groups(store, asked);
         let last = all.get(MAX_CURSORS).map(|(key, _)| key.channel.clone());
         all.extend(first_groups(store, asked, last.as_ref()).into_iter().map(|key| (key, None)));
@@ -49,19 +50,20 @@ impl Groups {
         // A first worker may have come between the two lists.
         all.dedup_by(|(a, _), (b, _)| a == b);
         if asked.after.is_none() {
+            let now = clock.steady();
             lock(&self.delays).retain(|_, (listed, _)| now.since(*listed) < DELAYS_KEPT_FOR);
         }
         let (more, mut budget) = (all.len() > MAX_CURSORS, READ_FOR_PAGE);
         let queues = all.into_iter().take(MAX_CURSORS).map(|(key, stored)| {
             let log = store.open_existing(&key.channel).ok().flatten();
-            let (group, unfinished) = self.look(&key, log.as_ref(), stored, now, |group| {
+            let (group, unfinished) = self.look(&key, log.as_ref(), stored, clock, |group| {
                 let unseen = log.as_ref().map(|log| (group.next().0..log.visible().0, false));
                 // A group with workers ends each delay in time, and a restored one counts from zero.
                 let unfinished = group.unfinished(Instant::default());
                 (info(&key, log.as_ref(), group), unfinished.chain(unseen).collect())
             });
             match log {
-                Some(log) => self.set_apart(group, unfinished, &log, now, &mut budget),
+                Some(log) => self.set_apart(group, unfinished, &log, clock, &mut budget),
                 None => QueueInfo::new(group, 0),
             }
         });
@@ -74,14 +76,14 @@ impl Groups {
         mut group: GroupInfo,
         unfinished: Vec<(Range<u64>, bool)>,
         log: &Log,
-        now: Timestamp,
+        clock: &JobClock,
         budget: &mut usize,
     ) -> QueueInfo {
-        let delays = self.delays_of(&group.key, now);
+        let delays = self.delays_of(&group.key, clock.steady());
         // A second list waits here. By itself it would count as due what it has no budget to read.
         let mut delays = lock(&delays);
         let first = log.first();
-        delays.update(log, group.position.max(first), now, budget);
+        delays.update(log, group.position.max(first), clock, budget);
         let mut deleted = 0;
         let mut delayed = delays.count();
         let mut oldest = None;
@@ -95,7 +97,7 @@ impl Groups {
             }
         }
         group.waiting = group.waiting.saturating_sub(deleted + delayed);
-        group.oldest = oldest.and_then(|offset| due_since(log, offset, now)).unwrap_or(Timestamp::MIN);
+        group.oldest = oldest.and_then(|offset| due_since(log, offset)).unwrap_or(Timestamp::MIN);
         QueueInfo::new(group, delayed)
     }
 
@@ -112,7 +114,7 @@ impl Groups {
         key: &CursorKey,
         log: Option<&Log>,
         stored: Stored,
-        wall: Timestamp,
+        clock: &JobClock,
         look: impl FnOnce(&Group) -> T,
     ) -> T {
         let open = lock(&self.open).get(key).and_then(Weak::upgrade);
@@ -123,8 +125,7 @@ impl Groups {
         let stored = stored.filter(|(position, _)| log.is_none_or(|log| log.id() == position.log));
         let (start, state) = stored
             .map_or((log.map_or(Offset::ZERO, Log::first), Vec::new()), |(at, state)| (at.offset, state));
-        // No worker is about to come back for its jobs.
-        let at = RestoredAt { wall, uptime: Duration::MAX, ..RestoredAt::default() };
+        let at = RestoredAt { is_listed: true, ..clock.restored_at(Instant::default()) };
         let restored = Group::restore(Assign::Any, start, &state, at);
         look(&restored.unwrap_or_else(|| Group::new(Assign::Any, start)))
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use netchan_proto::ChannelName;
 use netchan_proto::groups::{Group, RestoredAt};
 use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, CursorKey};
+use netchan_proto::{ChannelName, Timestamp};
 use netchan_store::{CursorError, Log, Store};
 
 use super::lists::ListedDelays;
@@ -35,6 +35,7 @@ impl Groups {
         log: &Log,
         key: &CursorKey,
         at: RestoredAt,
+        wall: Timestamp,
         may_take: bool,
     ) -> Result<Arc<JobGroup>, CursorError> {
         let mut open = lock(&self.open);
@@ -47,7 +48,7 @@ impl Groups {
         }
         open.retain(|_, group| group.strong_count() > 0);
         let cursors = store.cursors();
-        let stored = cursors.open_group(log, key, at.wall, may_take)?;
+        let stored = cursors.open_group(log, key, wall, may_take)?;
         let lost = {
             let mut lost = lock(&self.lost);
             lost.retain(|_, since| at.now < since.plus(RETURN_TIME));
@@ -56,9 +57,11 @@ impl Groups {
         let restored = Group::restore(Assign::Any, stored.position, &stored.state, RestoredAt { lost, ..at });
         let mut group = restored.unwrap_or_else(|| Group::new(Assign::Any, stored.position));
         group.roll_back(stored.end);
+        // After a reboot with a clock that is behind, the delays would begin anew at each opening until they are saved by this boot's clock.
+        let has_delays = group.unfinished(at.now).any(|(_, is_put_off)| is_put_off);
         let state = State {
             group,
-            version: 0,
+            version: u64::from(has_delays),
             saved: 0,
             workers: BTreeMap::new(),
             callers: Callers::new(&self.call_memory),

@@ -216,9 +216,9 @@ impl Ledger {
                 first_excuse([deleted, restored])
             }
             ErrorKind::Sealed => first_excuse([sealed]),
-            // The date that a sender gives may pass before it reaches the node.
+            // The date that a sender gives may pass before it reaches the node. It goes by the clock (docs/many-channels.md).
             ErrorKind::Denied if error.to_string().contains("has passed") => {
-                first_excuse([("excuse: a date has passed", now().since(opened).as_secs() >= 40)])
+                first_excuse([("excuse: a date has passed", self.most_time_since(opened).as_secs() >= 40)])
             }
             ErrorKind::BeyondEnd => {
                 let committed = role

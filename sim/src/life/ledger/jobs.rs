@@ -37,6 +37,7 @@ impl Ledger {
         let id = self.places[place].id;
         note(&format!("#{id} is begun by {program:?} as attempt {attempt}"));
         self.report.count("jobs");
+        self.check_delays(place, attempt);
         if self.plan.sharing == Sharing::ByKey {
             self.check_order(place);
         }

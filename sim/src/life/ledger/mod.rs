@@ -12,6 +12,7 @@
 //! | `arrivals` | checks that each record arrives once or is reported, and that views are right |
 //! | `restores` | knows the cursors whose readers a restore must tell of a roll-back |
 //! | `jobs` | checks the repeats, attempts and order of jobs |
+//! | `delays` | checks that no job begins before its time |
 //! | `seals` | checks that a seal ends a log, and that nothing else does |
 //! | `partitions` | checks the partition of each key, and that none is missing |
 //! | `warnings` | checks that each report of a loss is true |
@@ -25,6 +26,7 @@ mod acks;
 mod answers;
 mod arrivals;
 mod cleaning;
+mod delays;
 mod disks;
 mod errors;
 mod excuses;
@@ -40,6 +42,7 @@ mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use netchan_proto::Instant;
 
@@ -68,6 +71,8 @@ pub(super) struct Ledger {
     pub(super) report: Report,
     has_known_finding: bool,
     spans: Vec<Span>,
+    /// When the clocks were set forward, and by how much.
+    pub(super) set_ahead: Vec<(Instant, Duration)>,
     /// All records. The index is a record's id.
     sent: Vec<Sent>,
     senders: Vec<Sender>,
@@ -80,6 +85,8 @@ pub(super) struct Ledger {
     restores: Vec<Restore>,
     /// The last run of the job at each place.
     jobs: BTreeMap<usize, JobRun>,
+    /// For the job at each place, the last attempt that has put it off, and until when.
+    put_off: BTreeMap<usize, (u32, Instant)>,
     progress: BTreeMap<Role, Instant>,
     /// Each is known by the id of its first record.
     transfers: BTreeMap<usize, Transfer>,
@@ -93,6 +100,7 @@ impl Ledger {
             report: Report::default(),
             has_known_finding: false,
             spans: Vec::new(),
+            set_ahead: Vec::new(),
             sent: Vec::new(),
             senders: Vec::new(),
             runs: 0,
@@ -100,6 +108,7 @@ impl Ledger {
             places: Vec::new(),
             restores: Vec::new(),
             jobs: BTreeMap::new(),
+            put_off: BTreeMap::new(),
             progress: BTreeMap::new(),
             transfers: BTreeMap::new(),
         }

@@ -129,7 +129,14 @@ impl Ledger {
         };
         let oldest = std::iter::successors(Some(place), |place| Some(&self.places[place.previous?]))
             .find(|it| !hides_change(it));
-        now().since(self.sent[oldest.unwrap_or(place).id].at)
+        self.most_time_since(self.sent[oldest.unwrap_or(place).id].at)
+    }
+
+    /// The time since `then`, with the steps by which the clock was set forward. Retention believes those while a channel is not open
+    /// (docs/storage.md).
+    pub(super) fn most_time_since(&self, then: Instant) -> Duration {
+        let steps = self.set_ahead.iter().filter(|(at, _)| *at >= then).map(|(_, step)| *step);
+        now().since(then) + steps.sum::<Duration>()
     }
 
     /// Judges that a log is gone, and returns the cause.
@@ -153,8 +160,10 @@ impl Ledger {
 
     fn objection_to_idle(&self, log: &History, store: &Store) -> Option<String> {
         let written = log.places.last().map_or(log.created, |place| self.places[*place].written);
-        let unused =
-            log.places.last().map_or(now().since(log.created), |place| self.age_of(&self.places[*place]));
+        let unused = log
+            .places
+            .last()
+            .map_or(self.most_time_since(log.created), |place| self.age_of(&self.places[*place]));
         if log.expiry.expires_idle().is_none_or(|idle| unused < idle) {
             return Some(format!("it was written {unused:?} ago, and has {:?}", log.expiry));
         }

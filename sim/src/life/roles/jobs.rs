@@ -15,8 +15,13 @@ use crate::life::coverage::{chance, options};
 use crate::life::ledger::{Ack, Cause, Witness};
 use crate::life::plan::{Flow, Role, Sharing};
 use crate::life::program::Run;
-use crate::life::{SECOND, pause};
-use crate::runtime::{Sim, note, now};
+use crate::life::{Phase, SECOND, pause};
+use crate::runtime::{Sim, note, now, random, timeout};
+
+/// The longer delays outlast restarts and other faults.
+pub(super) fn any_delay() -> Duration {
+    random(|rng| rng.pick(&[2 * SECOND, 15 * SECOND, 60 * SECOND]))
+}
 
 impl Run {
     pub(super) async fn work(&self) -> Outcome {
@@ -66,6 +71,10 @@ impl Run {
             self.life.ledger().end_job(&job, job.attempt(), false);
             return Err(Error::new(ErrorKind::Busy, "the database is away"));
         }
+        if self.life.phase() == Phase::Faults && chance(3) {
+            self.put_off(&job).await;
+            return Ok(None);
+        }
         pause(SECOND).await;
         let outcome = if chance(10) { self.send_event().await } else { Ok(()) };
         self.life.ledger().end_job(&job, job.attempt(), outcome.is_ok());
@@ -73,6 +82,17 @@ impl Run {
         let who = Witness { heard: since, ..self.witness(since) };
         outcome.inspect_err(|error| self.life.ledger().failed(&who, error))?;
         Ok(job.headers().get(CALL).map(|_| job.payload.clone()))
+    }
+
+    async fn put_off(&self, job: &Job<Sim>) {
+        self.life.ledger().end_job(job, job.attempt(), false);
+        // By key these delays add up, and a busy key would never catch up.
+        let delay = if self.life.plan.sharing == Sharing::ByKey { 2 * SECOND } else { any_delay() };
+        let due = now().plus(delay);
+        // The answer may be lost until the node has confirmed it. A longer wait would hold up a shutdown.
+        if let Some(Ok(())) = timeout(SECOND, job.later(delay)).await {
+            self.life.ledger().put_off(job, job.attempt(), due);
+        }
     }
 
     async fn send_event(&self) -> Outcome {

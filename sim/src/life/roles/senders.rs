@@ -8,13 +8,14 @@ use netchan_node::{Error, ErrorKind, Sender, SenderBuilder};
 use netchan_proto::settings::Setting;
 use netchan_proto::{LogOptions, NewRecord};
 
+use super::jobs::any_delay;
 use super::{GIVE_UP, Outcome, hub};
 use crate::life::coverage::{chance, options};
 use crate::life::families::{Family, Giver};
 use crate::life::ledger::{Ack, Witness};
 use crate::life::plan::{Program, Role};
 use crate::life::program::Run;
-use crate::life::{Life, SECOND, pause};
+use crate::life::{Life, Phase, SECOND, pause};
 use crate::runtime::{Sim, lock, now, random, sleep};
 
 /// The number of rooms that stay when others are deleted.
@@ -207,7 +208,8 @@ impl Run {
                 Some(keys) if !(is_staged && family == Family::Events) => keys.give_key(record, family),
                 _ => record.key(if is_staged { "staged".to_owned() } else { (id % 5).to_string() }),
             };
-            (id, record)
+            let is_delayed = family == Family::Jobs && self.life.phase() == Phase::Faults && chance(15);
+            (id, if is_delayed { record.delay(any_delay()) } else { record })
         };
         (0..count).map(new_record).unzip()
     }

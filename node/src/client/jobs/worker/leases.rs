@@ -27,12 +27,14 @@ pub(super) struct Lease {
     since: Option<Instant>,
     /// The program is told to stop. An answer is still sent, since the node may accept it.
     is_lost: bool,
+    /// The time for which the job may run after the node has lost the worker, if that is not the contact time.
+    pub(super) keep: Duration,
     watchers: Vec<Waker>,
 }
 
 impl Lease {
     pub(super) fn new(job: Attempt) -> Lease {
-        Lease { job, since: None, is_lost: false, watchers: Vec::new() }
+        Lease { job, since: None, is_lost: false, keep: Duration::ZERO, watchers: Vec::new() }
     }
 
     pub(super) fn set_lost(&mut self) {

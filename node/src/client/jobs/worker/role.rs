@@ -69,6 +69,7 @@ impl Role for WorkerRole {
         state.has_lost_answers = false; // it goes on
         if std::mem::take(&mut state.is_new) {
             flow.push(&JobMessage::Back { caller: self.queue.number, lost: state.lost });
+            state.repeat_keep(flow);
             state.say_what_it_has(flow);
         }
         let again = state.again;
@@ -133,6 +134,7 @@ impl Role for WorkerRole {
                     state.abandoned +=
                         state.unsettled.range(..more).filter(|it| it.is_late && it.of.is_some()).count();
                 }
+                state.settle_keep(more);
                 let done = replies(state.unsettled.drain(..more));
                 drop(state);
                 done.iter().for_each(|settled| settled.send(Ok(())));
