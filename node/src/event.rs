@@ -99,6 +99,8 @@ pub enum Event {
     },
     /// For a receiver by pattern: a channel that matches cannot be read now. It is tried again every second. Reported once until it
     /// can be read.
+    ///
+    /// For a worker: the node refuses one of its logs, or cannot store a dead job of this channel. The other jobs go on.
     Unavailable {
         /// Its name.
         channel: ChannelName,
@@ -282,7 +284,7 @@ impl Events {
                 tracing::info!(%channel, ?source, %recreated, "a channel was created again");
             }
             Event::Unavailable { channel: unavailable, why } => {
-                tracing::info!(%channel, ?source, %unavailable, %why, "a channel cannot be read; trying again");
+                tracing::info!(%channel, ?source, %unavailable, %why, "a channel is unavailable; trying again");
             }
             Event::HolderLost { holder, why } => {
                 tracing::info!(%channel, ?source, %holder, %why, "a node cannot be reached; trying again");

@@ -1,7 +1,7 @@
 //! Messages for a group that cannot do all jobs of its channel.
 
 use anyhow::anyhow;
-use netchan::{Error, ErrorKind};
+use netchan::Error;
 
 /// Adds what to do to an error that ends a worker of `target`.
 pub(crate) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {
@@ -10,9 +10,6 @@ pub(crate) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {
         Some(cause) if cause.partitions().is_some() => {
             anyhow!("{channel} has no such partition: `netchan info {channel}` lists those that it has")
         }
-        Some(cause) if cause.kind() == ErrorKind::Sealed => anyhow!(
-            "{error}. Deleting {channel}.results deletes the results of all groups: keep them first, with `netchan copy {channel}.results NEW`"
-        ),
         _ => error,
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use netchan::{
     BucketStatus, Content, DEFAULT_PORT, Description, Error, Keys, LogInfo, LogOptions, MemberInfo, Names,
-    Node, Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
+    Node, Partitions, Pattern, QueueInfo, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use crate::args;
-use crate::commands::{bucket, groups, retention};
+use crate::commands::{bucket, companions, groups, retention};
 use crate::connect::partitions::{apply, has_partitions, infos, partitions};
 use crate::connect::selection::{Selection, select};
 use crate::connect::{existing, members};
@@ -228,10 +228,12 @@ async fn described(
     };
     let stored = node.settings(target.to_string()).await?;
     let groups = groups::groups(node, &target.to_string()).await?;
+    let blocked = blocked(node, target, &groups).await;
     let bucket = bucket_of(node, target, bucket).await;
     if is_json {
         let mut value = json_with_settings(&info, &stored);
         value["groups"] = groups.iter().map(groups::json).collect();
+        value["blocked"] = json!(blocked);
         bucket.inspect(|bucket| value["bucket"] = bucket::json(bucket));
         if is_elsewhere {
             value["target"] = json!(target.to_string());
@@ -261,8 +263,17 @@ async fn described(
         .filter(|_| options.retention.is_queue())
         .find_map(|group| groups::kept_by_delay(group, info.next));
     rows.extend(kept.map(|kept| ("held", kept)));
+    rows.extend(blocked.into_iter().map(|line| ("blocked", line)));
     rows.extend(bucket.map(|bucket| ("bucket", bucket::line(bucket))));
     Ok(fields(rows))
+}
+
+/// A line for each channel that refuses the results or the dead jobs of these groups.
+async fn blocked(node: &Node, target: &Target, groups: &[QueueInfo]) -> Vec<String> {
+    if !groups.iter().any(|group| companions::has_jobs(group)) {
+        return Vec::new();
+    }
+    companions::obstacles(node, target).await.iter().map(companions::Obstacle::line).collect()
 }
 
 /// A channel and its settings.
@@ -297,6 +308,7 @@ async fn described_partitions(
     };
     let groups = ask_each(target, &infos, groups_of).await?;
     let sums = groups::sums(groups.iter().flatten());
+    let blocked = blocked(node, target, &sums).await;
     if is_json {
         let mut each: Vec<_> =
             infos.iter().zip(&stored).map(|(info, stored)| json_with_settings(info, stored)).collect();
@@ -307,6 +319,7 @@ async fn described_partitions(
         sums.iter_mut().for_each(|sum| sum["position"] = Value::Null);
         let mut all =
             json!({ "name": target.name.as_str(), "partitions": count, "each": each, "groups": sums });
+        all["blocked"] = json!(blocked);
         bucket.inspect(|bucket| all["bucket"] = bucket::json(bucket));
         return Ok(vec![all.to_string()]);
     }
@@ -320,6 +333,7 @@ async fn described_partitions(
     lines.extend(channel_table(&named(infos)));
     lines.extend(keeps);
     lines.extend(sums.iter().map(|sum| format!("group {}: {}", sum.key.cursor, groups::line(sum, age_of))));
+    lines.extend(blocked.iter().map(|line| format!("blocked: {line}")));
     lines.extend(bucket.map(|bucket| format!("bucket: {}", bucket::line(bucket))));
     Ok(lines)
 }

@@ -7,6 +7,7 @@ mod bucket;
 pub(crate) mod call;
 pub(crate) mod channel_settings;
 pub(crate) mod channels;
+mod companions;
 pub(crate) mod copy;
 pub(crate) mod cursor;
 mod data_dir;

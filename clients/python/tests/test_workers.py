@@ -115,6 +115,33 @@ def test_deleted_jobs_are_logged(api, node, target, caplog):
     assert "jobs 0 to 2 were deleted" in caplog.text
 
 
+@pytest.mark.parametrize("act", [("truncate", "--before", "400", "--yes"), ("rm", "--yes")])
+def test_jobs_that_were_fetched_ahead_do_not_run_after_they_are_deleted(node, target, act):
+    fill(target, numbers(400), seal=True)
+    seen = []
+
+    def handle(job):
+        seen.append(job.offset)
+        if job.offset == 100:
+            node.command(act[0], target, *act[1:])
+            node.command("ls", target.rpartition("/")[0])  # a round trip lets the worker hear of it
+
+    with pytest.raises(netchan.Gap if act[0] == "truncate" else netchan.Refused):
+        netchan.Worker(target, assign="in_turn").run(handle)
+    assert seen[-1] == 100
+
+
+def test_a_refused_result_and_a_dead_job_that_cannot_be_stored_are_logged(api, node, target, caplog):
+    node.command("create", f"{target}.results", "--keys", "latest")
+    fill(f"{target}.dead", [], seal=True)
+    fill(target, ["job"], seal=True)
+    running = background(api.Worker(target).run, lambda job: "it has no key")
+    until(lambda: ".results refuses its result" in caplog.text and ".dead is sealed" in caplog.text)
+    node.command("rm", f"{target}.dead", "--yes")
+    running.result()
+    assert payloads(read(f"{target}.dead")) == [b"job"]
+
+
 def test_run_raises_the_error_that_ends_a_worker(api, node, target):
     fill(target, ["job"])
     with pytest.raises(netchan.Refused, match="DELETED"):

@@ -6,7 +6,7 @@ use netchan_proto::{ChannelName, Keys, LogOptions, Offset, Partitions, Settings,
 use netchan_store::{ChannelSettings, Log};
 
 use crate::core::node::NodeCore;
-use crate::core::options::{MIN_IDLE, check_compression, check_keys, fit_for_latest, merge};
+use crate::core::options::{MIN_IDLE, check_compression, check_keys, check_name, fit_for_latest, merge};
 use crate::error::{Error, ErrorKind};
 
 impl NodeCore {
@@ -74,8 +74,9 @@ impl NodeCore {
             let what = format!("{} is fixed when a channel is created", setting.name());
             return Err(Error::new(ErrorKind::Denied, what).of(&change.name));
         }
-        check_compression(&merge(&change.settings, &LogOptions::default()))
-            .map_err(|error| error.of(&change.name))?;
+        let changed = merge(&change.settings, &LogOptions::default());
+        check_compression(&changed).map_err(|error| error.of(&change.name))?;
+        check_name(&change.name, &changed).map_err(|error| error.of(&change.name))?;
         self.check_expiry(&change.name, &change.settings, log.partitions().is_some())?;
         let keys = change.settings.key_mode();
         if keys.is_some_and(|keys| (keys == Keys::Latest) != (log.keys() == Keys::Latest)) {
@@ -169,7 +170,16 @@ impl NodeCore {
             return self.open_log(name, options);
         }
         check_keys(settings, options).map_err(|error| error.of(name))?;
+        self.check_new_name(name, options)?;
         self.with_store(name, |store| store.create_expiring(name, options, settings))
+    }
+
+    /// Refuses the name of a channel that does not exist yet, if it is too long for these options.
+    pub(crate) fn check_new_name(&self, name: &ChannelName, options: &LogOptions) -> Result<(), Error> {
+        if self.store().is_some_and(|store| store.has_channel(name)) {
+            return Ok(());
+        }
+        check_name(name, options).map_err(|error| error.of(name))
     }
 
     /// Refuses an expiry that would delete a channel at once, or only a part of it.

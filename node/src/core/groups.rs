@@ -70,8 +70,8 @@ struct State {
     is_end_told: bool,
     /// When to try again to store a job that has failed too often.
     bury_from: Instant,
-    /// The records before it were truncated, and no worker was told yet.
-    truncation: Option<Offset>,
+    /// An operator has deleted the records before it while the group was open.
+    truncated_before: Offset,
     /// The streams must begin again, for this reason.
     ended: Option<GroupEnd>,
 }
@@ -143,19 +143,14 @@ impl JobGroup {
 
     fn note_truncation(&self, start: Offset) {
         let mut state = lock(&self.state);
-        state.truncation = state.truncation.max(Some(start));
+        state.truncated_before = state.truncated_before.max(start);
         let workers: Vec<Waker> = state.workers.values().cloned().collect();
         drop(state);
         workers.into_iter().for_each(Waker::wake);
     }
 
-    pub(crate) fn has_truncation(&self) -> bool {
-        lock(&self.state).truncation.is_some()
-    }
-
-    /// Returns once the offset before which the log was truncated.
-    pub(crate) fn take_truncation(&self) -> Option<Offset> {
-        lock(&self.state).truncation.take()
+    pub(crate) fn truncated_before(&self) -> Offset {
+        lock(&self.state).truncated_before
     }
 
     /// Changes the group, and wakes the workers for which it has something to do.
@@ -432,6 +427,7 @@ impl JobGroup {
         let mut state = lock(&self.state);
         if number < UNSTORED {
             let attempt = state.group.answered(worker, number, now)?;
+            state.version += 1;
             return Some((attempt, state.callers.deliver_with_receipt(result.clone())));
         }
         if state.group.holds(worker, number) {

@@ -506,6 +506,7 @@ impl NodeCore {
     /// # Errors
     /// [`ErrorKind::Config`] for a node without a store, and errors of opening a log.
     pub fn open_log(&self, name: &ChannelName, options: &LogOptions) -> Result<Log, Error> {
+        self.check_new_name(name, options)?;
         self.with_store(name, |store| match store.open_existing(name)? {
             _ if name.partition().is_some() => store.open_partition(name, options),
             Some(log) => Ok(log),
@@ -522,6 +523,7 @@ impl NodeCore {
         settings: &Settings,
     ) -> Result<Log, Error> {
         check_keys(settings, options).map_err(|error| error.of(name))?;
+        self.check_new_name(name, options)?;
         self.with_store(name, |store| {
             store.create_partitioned_with(name, count, options, settings.key_mode().unwrap_or_default())?;
             store.open_partition(&name.with_partition(0)?, options)

@@ -2,13 +2,42 @@
 
 use std::time::Duration;
 
-use netchan_proto::{Durability, Keys, LogOptions, Retention, Settings, WhenFull};
+use netchan_proto::limits::MAX_NAME;
+use netchan_proto::{ChannelName, Durability, Keys, LogOptions, Retention, Settings, WhenFull};
 use netchan_store::{MAX_SEGMENT_BYTES, MIN_SEGMENT_BYTES};
 
 use crate::error::{Error, ErrorKind};
 
 /// With less, a channel could expire before its first record. A 0 may also be meant as "never".
 pub(super) const MIN_IDLE: Duration = Duration::from_secs(1);
+
+/// Refuses a name that leaves no room for the names that a channel with these options needs beside it.
+pub(super) fn check_name(name: &ChannelName, options: &LogOptions) -> Result<(), Error> {
+    if let Some(count) = options.partitions {
+        check_ending(name, &format!("@{}", count.get() - 1), &format!("a channel with {count} partitions"))?;
+    }
+    if options.retention.is_queue() {
+        check_name_of_jobs(name)?;
+    }
+    Ok(())
+}
+
+/// Refuses a name that leaves no room for `NAME.results`. The name of the dead jobs is shorter.
+pub(crate) fn check_name_of_jobs(name: &ChannelName) -> Result<(), Error> {
+    check_ending(name, ".results", "a channel with jobs")
+}
+
+fn check_ending(name: &ChannelName, ending: &str, channel: &str) -> Result<(), Error> {
+    let len = name.base().as_str().len();
+    let most = MAX_NAME - ending.len();
+    if len <= most {
+        return Ok(());
+    }
+    let what = format!(
+        "the name is too long: it has {len} bytes, and that of {channel} can have {most}, to leave room for NAME{ending}; use a shorter one"
+    );
+    Err(Error::new(ErrorKind::Denied, what))
+}
 
 /// Refuses a compression that this build lacks: the records would be stored without it.
 pub(crate) fn check_compression(options: &LogOptions) -> Result<(), Error> {

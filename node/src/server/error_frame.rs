@@ -43,7 +43,7 @@ fn code_of(kind: ErrorKind) -> ErrorCode {
         ErrorKind::Unprotected { .. } => ErrorCode::UNPROTECTED,
         ErrorKind::Exists => ErrorCode::EXISTS,
         ErrorKind::Auth => ErrorCode::AUTH_FAILED,
-        ErrorKind::Denied | ErrorKind::Config => ErrorCode::DENIED,
+        ErrorKind::Denied | ErrorKind::Config | ErrorKind::Target => ErrorCode::DENIED,
         ErrorKind::Permission => ErrorCode::PERMISSION,
         ErrorKind::Version => ErrorCode::VERSION,
         ErrorKind::OtherLog => ErrorCode::OTHER_LOG,

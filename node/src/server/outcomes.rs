@@ -1,6 +1,8 @@
 //! The channels `NAME.results` and `NAME.dead`, with what has become of the jobs of the channel NAME.
 
 use netchan_proto::filter::is_json;
+use netchan_proto::groups::Dead;
+use netchan_proto::limits::MAX_HEADERS;
 use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{AsRecord, ChannelName, ErrorCode, NewRecord, Offset, Record, RecordRef, Settings};
 use netchan_store::{AppendError, Log, LogOptions, Retention};
@@ -8,10 +10,10 @@ use netchan_store::{AppendError, Log, LogOptions, Retention};
 use super::error_frame::error_frame;
 use crate::core::channels::settings;
 use crate::core::groups::JobGroup;
-use crate::core::job_records::JOB;
+use crate::core::job_records::{ATTEMPTS, JOB, REASON};
 use crate::core::node::NodeCore;
 use crate::core::options::merge;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
 /// The results, but for those that callers got.
 pub(super) const RESULTS: &str = "results";
@@ -22,6 +24,8 @@ pub(super) const DEAD: &str = "dead";
 const PARTITION: &str = "partition";
 /// The header with the group, unless that is the usual one.
 const GROUP: &str = "group";
+/// Bytes of the two lengths before a header's name.
+const HEADER_LENGTHS: usize = 6;
 
 /// The headers that say which job a record is about.
 pub(super) fn labels(group: &JobGroup, job: Offset) -> Vec<(&'static str, String)> {
@@ -38,7 +42,7 @@ pub(super) fn job_of(group: &JobGroup, record: &Record) -> Option<Offset> {
     text(JOB)?.parse().ok().map(Offset).filter(|_| is_own)
 }
 
-/// `record` with these headers before its own, which are left out if there is no room for both.
+/// `record` with these headers before its own. It may be too large then.
 pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewRecord {
     let about = NewRecord::new(record.payload.clone());
     let about = labels.iter().fold(about, |about, (name, value)| about.header(name, value));
@@ -46,8 +50,27 @@ pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewReco
         Some(key) => about.key(key.clone()),
         None => about,
     };
-    let whole = record.headers().fold(about.clone(), |whole, (name, value)| whole.header(name, value));
-    if whole.as_record().check().is_ok() { whole } else { about }
+    record.headers().fold(about, |whole, (name, value)| whole.header(name, value))
+}
+
+/// The record of a dead job. It has all headers of the job, which may be needed to run it again, and the labels that fit beside them.
+pub(super) fn dead_record(group: &JobGroup, job: &Record, dead: &Dead) -> NewRecord {
+    let of_job = labels(group, job.offset);
+    let mut all = of_job.clone();
+    all.push((ATTEMPTS, dead.attempts.to_string()));
+    let others = with_labels(job, &all).as_record().headers.len();
+    let reason = match MAX_HEADERS.checked_sub(others + HEADER_LENGTHS + REASON.len()) {
+        Some(room) => &dead.reason[..dead.reason.floor_char_boundary(room)],
+        None => {
+            let (channel, Dead { number, attempts, reason }) = (group.log().name(), dead);
+            tracing::warn!(%channel, job = number, attempts, reason, "a dead job's own headers leave no room for the node's");
+            // Without its group or partition, the offset would name another job.
+            let labelled = with_labels(job, &of_job);
+            return if labelled.as_record().check().is_ok() { labelled } else { with_labels(job, &[]) };
+        }
+    };
+    all.push((REASON, reason.to_owned()));
+    with_labels(job, &all)
 }
 
 /// The name of the channel of this kind, for the jobs in `log`.
@@ -68,9 +91,9 @@ pub(super) fn beside(
     kind: &str,
     first: Option<&Record>,
 ) -> Result<Log, ErrorFrame> {
+    let name = name_beside(log, kind)?;
     let open = || -> Result<Log, Error> {
         let options = settings(log)?.options;
-        let name = name_beside(log, kind)?;
         let (defaults, expiry) = node.new_settings(&name, &Settings::default());
         let ceiling = defaults.retention.ceiling;
         let retention = match options.retention {
@@ -94,24 +117,72 @@ pub(super) fn beside(
         }
         Ok(beside)
     };
-    open().map_err(error_frame)
+    open().map_err(|error| refusal(&name, error))
+}
+
+/// The answer of a channel that takes records.
+#[must_use]
+pub(super) enum Appended {
+    Queued,
+    /// It will never take this one, for this reason.
+    Refused(String),
 }
 
 /// Appends a record, once the log's queue has room for it.
-pub(super) fn append(log: &Log, record: &RecordRef<'_>) -> Result<(), ErrorFrame> {
+pub(super) fn append(log: &Log, record: &RecordRef<'_>) -> Result<Appended, ErrorFrame> {
+    let name = log.name();
     loop {
-        // A result or a dead job has no sender that could correct it, and its refusal would stop the whole group.
+        // A result or a dead job has no sender that could correct it, so only the rules for copies hold.
         match log.append_copy(record) {
-            Ok(_) => return Ok(()),
-            Err(AppendError::Full) => {
-                // A channel that blocks its senders may stay full for good. The worker waits for that, and not this thread.
-                if let Some(why) = log.shortage() {
-                    return Err(ErrorFrame::new(ErrorCode::DISK_FULL, format!("{}: {why}", log.name())));
-                }
-                log.sync().map_err(error_frame)?;
+            Ok(_) => return Ok(Appended::Queued),
+            Err(error @ (AppendError::Rule(_) | AppendError::RecordTooLarge(_))) => {
+                return Ok(Appended::Refused(error.to_string()));
             }
-            Err(error @ AppendError::Rule(_)) => return Err(error_frame(Error::from(error).of(log.name()))),
-            Err(error) => return Err(error_frame(error)),
+            Err(AppendError::AtCeiling { .. }) => return Err(at_ceiling(name)),
+            // A channel that blocks its senders may stay full for good. The worker waits for that, and not this thread.
+            Err(AppendError::Full) => match log.shortage() {
+                Some(_) if log.is_at_ceiling() => return Err(at_ceiling(name)),
+                Some(why) => return Err(ErrorFrame::new(ErrorCode::DISK_FULL, format!("{name}: {why}"))),
+                None => sync(log)?,
+            },
+            Err(error) => return Err(refusal(name, error)),
         }
     }
+}
+
+pub(super) fn sync(log: &Log) -> Result<(), ErrorFrame> {
+    log.sync().map(drop).map_err(|error| refusal(log.name(), error))
+}
+
+/// The error for a dead job that its channel will never take.
+pub(super) fn refused_dead(log: &Log, why: &str) -> ErrorFrame {
+    let name = log.name();
+    ErrorFrame::new(ErrorCode::DENIED, format!("{name} refuses it ({why}): {}", replacing(name)))
+}
+
+fn at_ceiling(name: &ChannelName) -> ErrorFrame {
+    let text = format!("{name} has reached its ceiling: raise it with `netchan set {name} --ceiling SIZE`");
+    ErrorFrame::new(ErrorCode::DISK_FULL, text)
+}
+
+/// Names the channel in an error. A worker would otherwise take it for one of the channel with the jobs.
+pub(super) fn refusal(name: &ChannelName, error: impl Into<Error>) -> ErrorFrame {
+    let error = error.into();
+    match error.kind() {
+        ErrorKind::Sealed => {
+            ErrorFrame::new(ErrorCode::SEALED, format!("{name} is sealed: {}", replacing(name)))
+        }
+        // With PARTITIONED, a worker would look for the partitions of its own channel.
+        ErrorKind::Partitioned { .. } => {
+            let text =
+                format!("{name} has partitions, which the node does not write to: {}", replacing(name));
+            ErrorFrame::new(ErrorCode::DENIED, text)
+        }
+        _ => error_frame(error.without(name).of(name)),
+    }
+}
+
+/// The remedy for a channel that will never do. The node creates a fitting one in its place.
+fn replacing(name: &ChannelName) -> String {
+    format!("keep its records with `netchan copy {name} NEW`, and delete it with `netchan rm {name}`")
 }

@@ -2,21 +2,23 @@
 //!
 //! Doing all of it at once costs one sync, however many jobs it is for. Blocks.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use netchan_proto::batch::known_headers::CALL;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{Dead, UNSTORED, WorkerId};
+use netchan_proto::groups::{Answer, Assigned, Dead, UNSTORED, WorkerId};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
-use super::outcomes::{DEAD, RESULTS, append, beside, labels, with_labels};
+use super::outcomes::{
+    Appended, DEAD, RESULTS, append, beside, dead_record, labels, name_beside, refusal, refused_dead, sync,
+    with_labels,
+};
 use crate::core::groups::JobGroup;
 use crate::core::job_clock::JobClock;
-use crate::core::job_records::{ATTEMPTS, REASON};
 use crate::core::node::NodeCore;
 
 /// Encoded jobs after which the worker gets no more this time, in bytes.
@@ -46,6 +48,8 @@ pub(super) struct WorkOrder {
     pub(super) results: Vec<StoredResult>,
     /// Whether it gets more jobs.
     pub(super) wants_more: bool,
+    /// An operator has deleted the records before this offset since the worker last got jobs.
+    pub(super) truncated: Option<Offset>,
     pub(super) now: Instant,
 }
 
@@ -59,16 +63,25 @@ pub(super) struct Worked {
     pub(super) then: Instant,
     /// Everything in the sealed channel is done.
     pub(super) is_finished: bool,
+    /// The reason why a dead job could not be stored.
+    pub(super) unburied: Option<ErrorFrame>,
 }
 
 impl WorkOrder {
     /// Does it. Blocks.
     pub(super) fn carry_out(mut self, node: &NodeCore, group: &JobGroup) -> Result<Worked, ErrorFrame> {
         let mut worked = Worked { then: self.now, ..Worked::default() };
-        self.store_results(node, group, &mut worked).inspect_err(|_| group.forget_results())?;
-        bury(node, group, self.now, &mut worked.messages);
+        if let Err(error) = self.store_results(node, group, &mut worked) {
+            group.forget_results();
+            // The group may be closed with this stream, and has to remember that these jobs are not to blame for its end.
+            group.save(self.now, node.job_clock().moment()).map_err(error_frame)?;
+            return Err(error);
+        }
+        bury(node, group, self.now, &mut worked);
         if self.wants_more {
-            skip_truncated(group, &mut worked.messages);
+            if let Some(start) = self.truncated {
+                skip_truncated(group, start, &mut worked.messages);
+            }
             group.release_due(self.now, node.job_clock().steady());
             find_keys(group, &mut worked.messages).map_err(error_frame)?;
             self.next_jobs(group, node.job_clock(), &mut worked.messages)?;
@@ -77,8 +90,7 @@ impl WorkOrder {
         group.save(self.now, node.job_clock().moment()).map_err(error_frame)?;
         worked.is_finished = group.is_finished();
         if worked.is_finished && are_all_finished(node, group.log()) {
-            // There will be no more results.
-            with_results(node, group, None, seal_if_allowed)?;
+            seal_results(node, group)?;
         }
         Ok(worked)
     }
@@ -92,28 +104,32 @@ impl WorkOrder {
         if self.results.is_empty() {
             return Ok(());
         }
-        with_results(node, group, self.results.first().map(|it| &it.result), |results| {
+        let mut refused = with_results(node, group, self.results.first().map(|it| &it.result), |results| {
             let mut part = None;
-            for StoredResult { result, .. } in &self.results {
+            let mut refused = BTreeMap::new();
+            for StoredResult { answer, result, .. } in &self.results {
                 let mut labels = labels(group, result.offset);
                 // A caller that comes back finds the result by this, also after the queue has removed the job.
                 let job =
                     group.records().read(group.log(), result.offset, &mut part).ok().and_then(Result::ok);
                 labels.extend(job.and_then(call_label));
                 let record = with_labels(result, &labels);
-                append(results, &record.as_record()).map_err(|error| match error.code {
-                    ErrorCode::SEALED => {
-                        let text = format!("{} is sealed: delete it to do the jobs again", results.name());
-                        ErrorFrame::new(ErrorCode::SEALED, text)
-                    }
-                    _ => error,
-                })?;
+                if let Appended::Refused(why) = append(results, &record.as_record())? {
+                    refused.insert(*answer, format!("{} refuses its result: {why}", results.name()));
+                }
             }
-            results.sync().map_err(error_frame)
+            sync(results).map(|()| refused)
         })?;
         for StoredResult { answer, attempt, result } in self.results.drain(..) {
             let number = result.offset.0;
-            if !group.stored(self.worker, attempt, result, self.now) {
+            if let Some(why) = refused.remove(&answer) {
+                // The job's next attempt would fare no better, and the other jobs are to go on.
+                group.reject(self.worker, number, attempt);
+                let failure = (Assigned { number, attempt }, Answer::Failed(why.clone()));
+                group.answer(self.worker, [failure], self.now, |_, _| {});
+                let text = format!("the job at offset {number} is dead, since {why}");
+                JobMessage::ResultRefused(number, answer, text).put(&mut worked.messages);
+            } else if !group.stored(self.worker, attempt, result, self.now) {
                 JobMessage::Late(number, answer).put(&mut worked.messages);
             }
         }
@@ -186,12 +202,17 @@ fn call_label(job: &Record) -> Option<(&'static str, String)> {
     Some((CALL, String::from_utf8_lossy(job.headers().get(CALL)?).into_owned()))
 }
 
-/// Results that can never be sealed stay open. The jobs are done all the same.
-fn seal_if_allowed(results: &Log) -> Result<(), ErrorFrame> {
-    match results.seal() {
-        Ok(_) | Err(LogError::Unsealable) => Ok(()),
-        Err(error) => Err(error_frame(error)),
+/// Tells readers that no more results will come. Results that can never be sealed stay open, and the jobs are done all the same.
+fn seal_results(node: &NodeCore, group: &JobGroup) -> Result<(), ErrorFrame> {
+    let name = name_beside(group.log(), RESULTS)?;
+    // The node has stored nothing in a channel with partitions, so its end is for others to decide.
+    if node.store().is_some_and(|store| store.partitions(&name).is_some()) {
+        return Ok(());
     }
+    with_results(node, group, None, |results| match results.seal() {
+        Ok(_) | Err(LogError::Unsealable) => Ok(()),
+        Err(error) => Err(refusal(&name, error)),
+    })
 }
 
 /// Changes the channel of results. If that was deleted, it is created again: the jobs are not to suffer because nobody wants its records.
@@ -205,7 +226,11 @@ fn with_results<T>(
     match attempt() {
         Err(error) if error.code == ErrorCode::DELETED => {
             group.forget_results();
-            attempt()
+            // With DELETED, the worker would think that its jobs are gone, and end.
+            attempt().map_err(|error| match error.code {
+                ErrorCode::DELETED => ErrorFrame::new(ErrorCode::CALM, error.text),
+                _ => error,
+            })
         }
         changed => changed,
     }
@@ -227,17 +252,14 @@ fn are_all_finished(node: &NodeCore, log: &Log) -> bool {
 
 /// Moves jobs that have failed too often to the channel `NAME.dead`. If that fails, they stay open until it works: others can be
 /// done meanwhile.
-fn bury(node: &NodeCore, group: &JobGroup, now: Instant, messages: &mut Vec<u8>) {
+fn bury(node: &NodeCore, group: &JobGroup, now: Instant, worked: &mut Worked) {
     while group.has_dead(now)
         && let Some(dead) = group.take_dead()
     {
-        let stored =
-            beside(node, group.log(), DEAD, None).and_then(|to| store_dead(group, &to, &dead, messages));
-        if let Err(error) = &stored {
-            let (channel, why) = (group.log().name(), &error.text);
-            tracing::error!(%channel, job = dead.number, why, "cannot store a job that has failed too often");
-        }
+        let to = beside(node, group.log(), DEAD, None);
+        let stored = to.and_then(|to| store_dead(group, &to, &dead, &mut worked.messages));
         group.buried(dead, stored.is_ok(), now);
+        worked.unburied = stored.err();
     }
 }
 
@@ -251,15 +273,14 @@ fn store_dead(group: &JobGroup, to: &Log, dead: &Dead, messages: &mut Vec<u8>) -
         }
         Err(error) => return Err(error_frame(error)),
     };
-    let mut labels = labels(group, offset);
-    labels.extend([(ATTEMPTS, dead.attempts.to_string()), (REASON, dead.reason.clone())]);
-    append(to, &with_labels(record, &labels).as_record())?;
-    to.sync().map(drop).map_err(error_frame)
+    match append(to, &dead_record(group, record, dead).as_record())? {
+        Appended::Queued => sync(to),
+        Appended::Refused(why) => Err(refused_dead(to, &why)),
+    }
 }
 
 /// Drops the jobs that an operator has deleted. Those that are read already, or delayed, would otherwise still run.
-fn skip_truncated(group: &JobGroup, messages: &mut Vec<u8>) {
-    let Some(start) = group.take_truncation() else { return };
+fn skip_truncated(group: &JobGroup, start: Offset, messages: &mut Vec<u8>) {
     group.records().clear();
     if let Some(from) = group.skip_to(start) {
         JobMessage::Gone(from.0, start.0).put(messages);

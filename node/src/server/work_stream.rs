@@ -15,6 +15,7 @@ use netchan_proto::wire::{CursorKey, End, ErrorFrame, Opened, ReaderKind, Stream
 use netchan_proto::{ErrorCode, Instant, Keys, Offset, Record, Timestamp};
 use netchan_store::{Log, LogError, Store, StoreError, Watermark};
 
+use super::deletion;
 use super::error_frame::error_frame;
 use super::job_result::JobResult;
 use super::shared::{Shared, Step};
@@ -22,6 +23,7 @@ use super::unconfirmed::{Fate, Unconfirmed};
 use super::work::{StoredResult, WorkOrder, Worked};
 use crate::core::groups::{GroupEnd, JobGroup, size_of};
 use crate::core::node::NodeCore;
+use crate::core::options::check_name_of_jobs;
 use crate::core::stats::ListedStream;
 use crate::wake::Ready;
 
@@ -41,6 +43,7 @@ pub(super) fn open_group(
     at: RestoredAt,
     may_take: bool,
 ) -> Result<Option<Arc<JobGroup>>, ErrorFrame> {
+    check_name_of_jobs(&key.channel)?;
     let Some(store) = node.store() else { return Ok(None) };
     let Some(log) = store.open_existing(&key.channel).map_err(error_frame)? else { return Ok(None) };
     if log.keys() == Keys::Latest {
@@ -130,6 +133,12 @@ struct Working {
     waits_for_output: bool,
     /// A job has seen that everything in the sealed channel is done.
     is_finished: bool,
+    /// The worker was told that the records before this offset are deleted.
+    truncated_before: Offset,
+    /// The group may still have those jobs.
+    must_skip: bool,
+    /// The last reason that the worker was told why a dead job is not stored.
+    unburied: Option<ErrorFrame>,
     /// The end of the log that the stream waits for, if it does.
     awaited: Option<Offset>,
     waker: Waker,
@@ -139,6 +148,7 @@ struct Working {
 impl Drop for Working {
     fn drop(&mut self) {
         self.group.leave(self.worker, true, self.now);
+        deletion::forget(self.group.log(), &self.waker);
         if let Some(end) = self.awaited {
             self.group.log().forget(Watermark::Visible, end, &self.waker);
         }
@@ -293,6 +303,9 @@ impl WorkStream {
             is_busy: false,
             waits_for_output: false,
             is_finished: false,
+            truncated_before: Offset::ZERO,
+            must_skip: false,
+            unburied: None,
             awaited: None,
             waker: self.waker.clone(),
         }));
@@ -306,13 +319,18 @@ impl WorkStream {
         worked: Result<Worked, ErrorFrame>,
         now: Instant,
     ) -> Result<Step, ErrorFrame> {
-        let Worked { messages, then, is_finished } = worked?;
         let State::Working(working) = &mut self.state else { return Ok(Step::Idle) };
+        // An operator's act makes the job fail with another error, or else the worker must not get what the job has read.
+        working.check_operator()?;
+        let Worked { messages, then, is_finished, unburied } = worked?;
         let settled = working.settling.take().unwrap_or(working.settled);
         if now > then.plus(LATE) {
             working.group.begin_leases(working.worker, then, now);
         }
         self.flow.push_encoded(messages);
+        if let Some(why) = unburied {
+            working.warn_of_unburied(why, &mut self.flow);
+        }
         working.is_finished = is_finished;
         if settled > working.settled {
             working.settled = settled;
@@ -336,6 +354,7 @@ impl WorkStream {
             State::Absent => return Ok(self.check_channel(shared)),
             State::Working(working) => working,
         };
+        working.check_operator()?;
         if let Some(why) = working.group.ended() {
             return Err(group_ended(why));
         }
@@ -357,6 +376,7 @@ impl WorkStream {
         let room = MAX_QUEUED.saturating_sub(self.flow.queued());
         working.group.take_calls(working.worker, shared.now, room, &mut calls);
         self.flow.push_encoded(calls);
+        working.tell_of_truncation(&mut self.flow);
         working.order_work(&self.flow, shared)?;
         if self.flow.send(&mut shared.connection) {
             self.ready.set(); // there may be room for more jobs
@@ -383,6 +403,41 @@ impl WorkStream {
 }
 
 impl Working {
+    /// Fails if the channel was deleted or the group's cursor moved. Only that error keeps the worker from the jobs that it has fetched.
+    fn check_operator(&self) -> Result<(), ErrorFrame> {
+        if let Some(deleted) = deletion::watch(self.group.log(), &mut Context::from_waker(&self.waker)) {
+            return Err(deleted);
+        }
+        match self.group.ended() {
+            Some(GroupEnd::Moved) => Err(group_ended(GroupEnd::Moved)),
+            Some(GroupEnd::Failed) | None => Ok(()),
+        }
+    }
+
+    fn tell_of_truncation(&mut self, flow: &mut MessageFlow) {
+        // Deleted jobs that are being read now have to reach the worker before this message.
+        if self.settling.is_some() {
+            return;
+        }
+        let start = self.group.truncated_before();
+        if start > self.truncated_before {
+            self.truncated_before = start;
+            self.must_skip = true;
+            flow.push(&JobMessage::Truncated(start));
+        }
+    }
+
+    /// The node tries again each second, so each reason is told only once.
+    fn warn_of_unburied(&mut self, why: ErrorFrame, flow: &mut MessageFlow) {
+        if self.unburied.as_ref() == Some(&why) {
+            return;
+        }
+        let text = format!("a dead job stays in the queue, since it cannot be stored: {}", why.text);
+        tracing::error!(channel = %self.group.log().name(), "{text}");
+        flow.push(&JobMessage::Warning(why.code, text));
+        self.unburied = Some(why);
+    }
+
     /// This time, or the last one up to which only leases can be over that have begun.
     fn begun_until(&self, now: Instant) -> Instant {
         let begin = Instant(self.ordered.plus(self.lease).0.saturating_sub(1));
@@ -543,7 +598,8 @@ impl Working {
         let is_leaving = self.is_draining || self.is_dismissed || is_stopping;
         let wants_more = !is_leaving && !is_busy && !self.waits_for_output;
         let has_jobs = wants_more && self.group.has_room(self.worker) && self.has_more_jobs()?;
-        let has_jobs = has_jobs || (wants_more && self.group.has_truncation());
+        let truncated = (wants_more && std::mem::take(&mut self.must_skip)).then_some(self.truncated_before);
+        let has_jobs = has_jobs || truncated.is_some();
         let is_finished = self.group.is_done() && !self.is_finished;
         let has_dead = self.group.has_dead(shared.now);
         let answers = self.unconfirmed.first_answer().map_or(self.answers, |first| first - 1);
@@ -557,6 +613,7 @@ impl Working {
             worker: self.worker,
             results: std::mem::take(&mut self.results),
             wants_more,
+            truncated,
             now: shared.now,
         };
         let (node, group) = (shared.node.clone(), Arc::clone(&self.group));

@@ -1,5 +1,6 @@
 //! A job that is handed out, or next in line.
 
+use super::ANSWERED;
 use super::open::{Loss, Open};
 use super::workers::WorkerId;
 use crate::types::Instant;
@@ -63,6 +64,11 @@ impl Job {
         }
     }
 
+    /// Returns true if its result waits for a home. The job is not to blame if its worker is lost then.
+    pub(super) fn is_answered(&self) -> bool {
+        matches!(self.state, State::Held { until: Some(ANSWERED), .. })
+    }
+
     /// The kind of its loss, if its worker is lost now.
     pub(super) fn loss_now(&self) -> Loss {
         if self.has_neighbours { Loss::Shared } else { Loss::Alone }
@@ -78,6 +84,7 @@ impl Job {
             };
         }
         let (loss, until) = match self.state {
+            State::Held { .. } if self.is_answered() => (None, None),
             State::Held { until, .. } => (until.map(|_| self.loss_now()), None),
             State::Dead => (Some(Loss::Alone), None),
             State::Delayed(until) | State::Lost(until) => (self.loss, Some(until)),

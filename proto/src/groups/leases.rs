@@ -48,6 +48,7 @@ impl Group {
         let mut are_lost = false;
         for (number, is_begun) in held {
             let Some(job) = self.jobs.get_mut(&number) else { continue };
+            let is_begun = is_begun && !job.is_answered();
             if !may_return && is_begun && !job.is_waiting {
                 self.fail(number, gone.max_attempts(), LOST.to_owned());
             } else if may_return && number < UNSTORED && !job.is_waiting {

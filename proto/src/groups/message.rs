@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 
 use super::{Assigned, KEEP};
+use crate::ErrorCode;
 use crate::batch::record::{NO_KEY, Record, RecordRef, Tags};
 use crate::limits::{MAX_HEADERS, MAX_KEY, MAX_PAYLOAD, MAX_REASON};
 use crate::types::{Offset, Timestamp};
@@ -114,6 +115,15 @@ pub enum JobMessage {
     /// Worker: its jobs may run for this time after it is lost or the node has restarted. It counts as an answer. Older nodes take it for
     /// [`Later`](JobMessage::Later) with a job that does not exist.
     Keep(Duration),
+
+    /// Node to worker: an operator has deleted the records before this offset, so begin none of those jobs. Older workers take it for
+    /// a [`Settled`](JobMessage::Settled) without effect.
+    Truncated(Offset),
+    /// Node to worker: a dead job cannot be stored, for this reason. The stream goes on. Older workers ignore it in the same way.
+    Warning(ErrorCode, String),
+    /// Node to worker: the result of this job, in the answer with this number, cannot be stored, so the job is dead. Older workers take
+    /// it for [`Late`](JobMessage::Late).
+    ResultRefused(u64, u64, String),
 }
 
 /// Why a message cannot be read.
@@ -153,6 +163,15 @@ impl JobMessage {
             JobMessage::Settled(count) => Fields::new(2, *count),
             JobMessage::Late(number, answer) => {
                 Fields { time: Timestamp(answer.cast_signed()), ..Fields::new(3, *number) }
+            }
+            JobMessage::Truncated(start) => {
+                Fields { detail: 1, time: Timestamp(start.0.cast_signed()), ..Fields::new(2, 0) }
+            }
+            JobMessage::Warning(code, text) => {
+                Fields { detail: 2, time: Timestamp(code.0.into()), ..Fields::told(2, 0, text) }
+            }
+            JobMessage::ResultRefused(number, answer, why) => {
+                Fields { detail: 1, time: Timestamp(answer.cast_signed()), ..Fields::told(3, *number, why) }
             }
             JobMessage::Gone(from, to) => {
                 Fields { time: Timestamp(to.cast_signed()), ..Fields::new(4, *from) }
@@ -257,7 +276,15 @@ impl JobMessage {
         Ok(match kind {
             1 => JobMessage::Job { attempt: detail, record },
             2 if number == 0 && detail == 3 => JobMessage::Excused(u32::try_from(time.0).unwrap_or(0)),
+            2 if number == 0 && detail == 1 => JobMessage::Truncated(Offset(time.0.cast_unsigned())),
+            2 if number == 0 && detail == 2 => {
+                let code = u16::try_from(time.0).map_or(ErrorCode::INTERNAL, ErrorCode);
+                JobMessage::Warning(code, text(&record.payload))
+            }
             2 => JobMessage::Settled(number),
+            3 if detail == 1 && time.0 != 0 => {
+                JobMessage::ResultRefused(number, time.0.cast_unsigned(), text(&record.payload))
+            }
             3 => JobMessage::Late(number, time.0.cast_unsigned()),
             4 => JobMessage::Gone(number, time.0.cast_unsigned()),
             16 => JobMessage::Done(number),

@@ -41,6 +41,10 @@ fn message() -> impl Strategy<Value = JobMessage> {
         number().prop_map(JobMessage::Settled),
         (number(), number()).prop_map(|(number, answer)| JobMessage::Late(number, answer)),
         (number(), number()).prop_map(|(from, to)| JobMessage::Gone(from, to)),
+        number().prop_map(|start| JobMessage::Truncated(Offset(start))),
+        (any::<u16>(), reason()).prop_map(|(code, text)| JobMessage::Warning(ErrorCode(code), text)),
+        (number(), 1..u64::MAX, reason())
+            .prop_map(|(number, answer, reason)| JobMessage::ResultRefused(number, answer, reason)),
         number().prop_map(JobMessage::Done),
         record().prop_map(JobMessage::Result),
         (number(), any::<u32>(), reason())

@@ -220,6 +220,12 @@ impl Log {
         }
     }
 
+    /// Returns true while the log takes no records because of its own size limit.
+    #[doc(hidden)]
+    pub fn is_at_ceiling(&self) -> bool {
+        matches!(locked(&self.0.state).refusal, Some(Refusal::NoSpace(SpaceLimit::Channel(_))))
+    }
+
     /// What the log is short of, while it takes no records for that reason. Queued records stay queued until it is available.
     pub fn shortage(&self) -> Option<Arc<str>> {
         match &locked(&self.0.state).refusal {

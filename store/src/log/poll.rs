@@ -60,6 +60,24 @@ impl Log {
         drop(forgotten); // without the lock
     }
 
+    /// Ready once the channel is deleted, also if it is sealed. [`forget_deleted`](Self::forget_deleted) takes the waker back.
+    #[doc(hidden)]
+    pub fn poll_deleted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut state = locked(&self.0.state);
+        if matches!(state.failure(), Some(LogError::Deleted)) {
+            return Poll::Ready(());
+        }
+        // No append reaches the end of all offsets, and a deletion wakes all that wait.
+        state.waiters_for(Watermark::Written).register(Offset::NONE, cx.waker());
+        Poll::Pending
+    }
+
+    /// Forgets a waker that was passed to [`poll_deleted`](Self::poll_deleted). Otherwise the log keeps it until its deletion.
+    #[doc(hidden)]
+    pub fn forget_deleted(&self, waker: &Waker) {
+        self.forget(Watermark::Written, Offset::NONE, waker);
+    }
+
     /// The number of changes so far. Take it before reading, and pass it to [`poll_changed`](Self::poll_changed) afterwards.
     pub fn change_count(&self) -> ChangeCount {
         locked(&self.0.state).change_count()

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use netchan_tokio::{Before, Error, ErrorKind, NewRecord, Node, Offset, Retention, Settings, Timestamp};
+use netchan_tokio::{
+    Before, Error, ErrorKind, NewRecord, Node, Offset, Retention, Settings, Start, Timestamp,
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -127,6 +129,66 @@ async fn results_of_text_do_not_claim_to_be_json() -> Result<(), Error> {
         worker.next().await?.unwrap().done_with(result).await?;
         assert_eq!(node.settings("jobs.results").await?.content.map(|it| it.to_string()), content);
         node.delete("jobs.results").await?;
+    }
+    Ok(())
+}
+
+/// NC-WRK-137, NC-WRK-138, NC-WRK-019
+#[tokio::test]
+async fn jobs_that_a_worker_has_fetched_do_not_begin_after_an_operator_has_ended_them() -> Result<(), Error> {
+    for act in ["truncate", "delete", "move"] {
+        let node = Node::builder().in_memory().start().await?;
+        node.sender("jobs/a").open().await?.append(["ended"; 100]).await?;
+        let others = node.sender("jobs/b").open().await?;
+        // By key, a worker of many logs keeps the jobs that wait for as long as it is busy.
+        let worker = node.worker("jobs/*").by_key().open().await?;
+        let (first, second) = (worker.next(), worker.next());
+        let (first, second) = tokio::try_join!(first, second)?;
+        let (running, done) = (first.unwrap(), second.unwrap());
+        done.done().await?;
+        while node.queues("jobs/a").await?[0].open < 2 {}
+
+        match act {
+            "truncate" => drop(node.truncate("jobs/a", Before::Offset(Offset(100))).await?),
+            "delete" => node.delete("jobs/a").await?,
+            _ => drop(node.set_cursor("jobs/a", "workers", Start::Latest, false).await?),
+        }
+        if act == "truncate" {
+            while !running.is_truncated() {
+                tokio::task::yield_now().await;
+            }
+            running.done().await?;
+        } else {
+            running.lost().await;
+        }
+        others.append(["marker"]).await?;
+        loop {
+            match worker.next().await {
+                Ok(job) => break assert_eq!(job.unwrap().payload, "marker", "{act}"),
+                Err(error) => assert!(matches!(error.kind(), ErrorKind::Gap { .. }), "{error}"),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// NC-WRK-136
+#[tokio::test]
+async fn a_dead_job_keeps_its_own_headers_however_long_they_are() -> Result<(), Error> {
+    let node = Node::builder().in_memory().start().await?;
+    let jobs = node.sender("jobs").open().await?;
+    let worker = node.worker("jobs").open().await?;
+    for (room, labels) in [(40, &["job", "attempts", "reason"][..]), (20, &["job"]), (0, &[])] {
+        let context = vec![b'x'; (64 << 10) - "context".len() - 6 - room];
+        jobs.append([NewRecord::new("job").header("context", context.clone())]).await?;
+        let job = worker.next().await?.unwrap();
+        let offset = job.offset;
+        job.give_up("a long reason").await?;
+        let mut dead = node.receiver("jobs.dead").from(Start::Offset(offset)).open().await?;
+        let dead = dead.recv().await?.unwrap();
+        assert_eq!(dead.headers().get("context"), Some(&context[..]));
+        let names = dead.headers().map(|(name, _)| name).take_while(|name| *name != "context");
+        assert_eq!(names.collect::<Vec<_>>(), labels);
     }
     Ok(())
 }

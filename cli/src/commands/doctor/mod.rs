@@ -10,12 +10,14 @@
 //! | [`ports`] | addresses to listen on |
 //! | [`nodes`] | this machine's node and others |
 //! | [`bucket`] | their roles in buckets |
+//! | [`queues`] | the channels for their results and dead jobs |
 
 mod bucket;
 mod disk;
 mod machine;
 mod nodes;
 mod ports;
+mod queues;
 mod tables;
 mod times;
 

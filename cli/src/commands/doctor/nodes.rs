@@ -10,7 +10,7 @@ use netchan_formats::time;
 use netchan_proto::limits::{DISK_STALL, PEER_TIMEOUT};
 use netchan_store::ClusterFile;
 
-use super::{Finding, bucket, disk, tables};
+use super::{Finding, bucket, disk, queues, tables};
 use crate::args::{self, Home};
 use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;
@@ -54,6 +54,7 @@ pub(crate) async fn check_local(
             all.extend(check_members(&members));
             all.extend(check_stall("this node", &answer.status));
             all.extend(tables::check("this node", &answer.status.counters));
+            all.extend(answer.queues);
             let used = answer.bucket.map(|status| bucket::check("this node", &status));
             all.extend(used.or_else(|| bucket::check_unused(dir)));
             Some(LocalNode { program })
@@ -93,8 +94,11 @@ pub(crate) fn check_id(dir: &Path, holder: &Holder) -> Option<Finding> {
 
 /// Reports a write or sync that does not return.
 fn check_stall(node: &str, status: &NodeStatus) -> Option<Finding> {
-    let wait = status.counters.disk_wait().map(Duration::from_nanos).filter(|wait| *wait >= DISK_STALL)?;
-    Some(disk::stalled(node, wait))
+    Some(disk::stalled(node, disk_stall(status)?))
+}
+
+fn disk_stall(status: &NodeStatus) -> Option<Duration> {
+    status.counters.disk_wait().map(Duration::from_nanos).filter(|wait| *wait >= DISK_STALL)
 }
 
 /// Whether datagrams pass between this machine's node and the other members.
@@ -209,10 +213,12 @@ impl RemoteNode {
             .flat_map(|answer| tables::check(&name, &answer.status.counters))
             .collect();
         let stall = answer.iter().flatten().find_map(|answer| check_stall(&name, &answer.status));
+        let queues: Vec<_> = answer.iter().flatten().flat_map(|answer| answer.queues.clone()).collect();
         all.push(self.judge(&name, answer));
         all.extend(stall);
         all.extend(bucket);
         all.extend(tables);
+        all.extend(queues);
     }
 
     fn judge(&self, name: &str, answer: Option<Result<Answer>>) -> Finding {
@@ -255,6 +261,7 @@ impl RemoteNode {
 struct Answer {
     status: NodeStatus,
     bucket: Option<BucketStatus>,
+    queues: Vec<Finding>,
     /// How far the node's clock is ahead of this machine's, in nanoseconds.
     ahead: i128,
     /// Duration of the request.
@@ -272,7 +279,10 @@ async fn ask(node: Node, address: &str) -> Result<Answer> {
         Some(_) => node.bucket_status(address).await?,
         None => None,
     };
-    Ok(Answer { ahead: i128::from(status.now.0) - middle, took, status, bucket })
+    // The list of groups would wait for a disk that has stalled, or for the bucket of a node that is not its owner.
+    let is_serving = disk_stall(&status).is_none() && status.counters.bucket_owner() != Some(0);
+    let queues = if is_serving { queues::check(&node, address).await } else { Vec::new() };
+    Ok(Answer { ahead: i128::from(status.now.0) - middle, took, status, bucket, queues })
 }
 
 impl Answer {

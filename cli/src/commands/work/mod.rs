@@ -275,6 +275,10 @@ impl Working {
                     format_args!("{channel} was deleted, and any jobs that were not done are gone"),
                 );
             }
+            // The node accepts each new stream and refuses only its results, so no outage is reported.
+            Event::Lost { why, .. } if why.kind() == ErrorKind::DiskFull => {
+                status.warn_often("full", format_args!("{why}; retrying"));
+            }
             Event::Lost { .. }
             | Event::Resumed { .. }
             | Event::Unavailable { .. }

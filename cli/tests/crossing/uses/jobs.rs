@@ -22,6 +22,7 @@ pub(super) const USES: &[Use] = &[
     }),
     of(&["http:take", "work"], "work beside a vanished client", beside_vanished_client),
     of(&["truncate", "work"], "truncate beside a worker", truncate_beside_worker),
+    of(&["rm", "work"], "rm beside a worker", remove_beside_worker),
     of(&["rm", "http:answer"], "rm the results beside a worker", remove_results_beside_worker),
 ];
 
@@ -227,23 +228,32 @@ fn beside_vanished_client(world: &mut World) -> Outcome {
     ran.map(drop)
 }
 
-/// Jobs that were deleted before they began do not run.
-fn truncate_beside_worker(world: &mut World) -> Outcome {
+/// Gives an order while a worker has begun its first job. Returns the number of further jobs that run.
+fn runs_after(world: &mut World, order: &str) -> Outcome<usize> {
     let group = world.fresh("group");
     take(world, &format!("group={group}-probe"), 1)?;
     let wait = "sh -c 'echo >>runs; until [ -e go ]; do sleep 0.01; done'";
     world.must(&format!(
         "rm -f go; : >runs; netchan work x --group {group} --no-follow -- {wait} 2>said & worker=$!; soon has runs 1"
     ))?;
-    let truncated = world.run("netchan truncate x --before now --yes");
+    let ordered = world.run(order);
     // A round trip lets the worker hear of it.
     world.must("netchan ls >/dev/null; touch go; wait $worker; true")?;
-    truncated?;
+    ordered?;
+    Ok(world.shell.read("runs").lines().count().saturating_sub(1))
+}
+
+/// Jobs that were deleted before they began do not run.
+fn truncate_beside_worker(world: &mut World) -> Outcome {
+    let runs = runs_after(world, "netchan truncate x --before now --yes")?;
     world.model.truncate();
-    let runs = world.shell.read("runs").lines().count();
-    // Each partition has handed the worker one job by then.
-    let fetched = if world.model.has_partitions { 2 } else { 1 };
-    world.expect("the jobs that have run beyond those", runs.saturating_sub(fetched), 0)
+    world.expect("the deleted jobs that have run", runs, 0)
+}
+
+fn remove_beside_worker(world: &mut World) -> Outcome {
+    let runs = runs_after(world, "netchan rm x --yes")?;
+    world.expect("the deleted jobs that have run", runs, 0)?;
+    expect_removed(world)
 }
 
 /// No job is lost to its worker because nobody wants the earlier results.

@@ -124,3 +124,34 @@ fn delayed_jobs_and_the_backlog_of_a_key_do_not_hold_up_another_key() {
     wait_until("the job of the other key", || exists(&dir, "quick"));
     assert!(exists(&dir, "later").is_none());
 }
+
+/// NC-WRK-133, NC-WRK-134
+#[test]
+fn a_worker_info_and_doctor_name_the_channel_that_takes_no_more_and_their_remedy_works() {
+    let large_result = "head -c 100000 /dev/zero";
+    let raise = "set jobs.results --ceiling SIZE";
+    for (settings, script, remedy) in [
+        ("jobs.results --ceiling 1M", large_result, raise),
+        ("jobs.results --ceiling 1M --when-full block", large_result, raise),
+        ("jobs.dead --partitions 2", "false", "rm jobs.dead"),
+        ("jobs.dead --keys latest", "false", "rm jobs.dead"),
+    ] {
+        let dir = TestDir::new();
+        let _node = dir.serve("");
+        dir.run(&format!("create {settings}")).success();
+        dir.send_lines("jobs --queue", &["job"; 20]);
+        let advice = format!("`netchan {remedy}`");
+        let mut worker = work(&dir, "jobs --no-follow --retries 0", script);
+        worker.wait_for_line(&advice);
+        for output in [dir.run("info jobs").success(), dir.run("doctor").code(1)] {
+            assert!(
+                output.lines().iter().any(|line| line.contains(&advice)),
+                "{settings}: {:?}",
+                output.lines()
+            );
+        }
+        dir.run(&remedy.replace("SIZE", "1G").replace("rm", "rm --yes")).success();
+        worker.wait().success();
+        assert_eq!(info(&dir, "jobs")["blocked"], serde_json::json!([]));
+    }
+}

@@ -77,11 +77,14 @@ pub(super) async fn run(call: &Call<'_>, take: &Take) -> Result<Response, Refusa
         let Some(turn) = turn else { return Ok(response(Vec::new(), &[], false)) };
 
         let mut stock = worker.stock();
+        stock.return_void_jobs();
         // One result that cannot be stored would end the worker, and take the jobs of all clients.
         if let Some(results) = worker.sealed_results.as_ref().filter(|_| stock.has_jobs()) {
             drop(stock);
             queues.forget(&worker);
-            return Err(Refusal::conflict(format!("{results} is sealed: delete it to do the jobs again")));
+            return Err(Refusal::conflict(format!(
+                "{results} is sealed: keep its records with `netchan copy {results} NEW`, and delete it with `netchan rm {results}`"
+            )));
         }
         let is_running = matches!(turn.gathered, Gathered::Running);
         let is_empty = is_running && !stock.has_jobs() && stock.gone.is_empty();

@@ -199,7 +199,8 @@ impl SharedWorker {
     /// Fills the stock with up to `most` jobs, and waits for the first `until` then. Cancel safe.
     async fn gather(&self, most: usize, mut until: Instant) -> Gathered {
         let missing = {
-            let stock = self.stock();
+            let mut stock = self.stock();
+            stock.return_void_jobs();
             if stock.has_jobs() || !stock.gone.is_empty() {
                 until = Instant::now() + LINGER;
             }
@@ -243,6 +244,17 @@ impl SharedWorker {
 impl Stock {
     pub(super) fn has_jobs(&self) -> bool {
         !self.jobs.is_empty()
+    }
+
+    /// Returns the jobs that no client may begin any more, as after a deletion of their records or a move of the group's cursor.
+    pub(super) fn return_void_jobs(&mut self) {
+        for (job, came) in std::mem::take(&mut self.jobs) {
+            if job.is_lost() || job.is_truncated() {
+                drop(job.give_back());
+            } else {
+                self.jobs.push_back((job, came));
+            }
+        }
     }
 
     pub(super) fn stay_longer(&mut self) {

@@ -378,6 +378,30 @@ async fn no_job_is_handed_out_while_the_channel_for_its_result_is_sealed() {
     assert_eq!(seen(&job), ("x", 1));
 }
 
+/// NC-WRK-019, NC-WRK-137, NC-WRK-138
+#[tokio::test(start_paused = true)]
+async fn jobs_that_were_fetched_for_a_take_are_not_handed_out_after_an_operator_has_ended_them() {
+    for act in ["truncate", "delete", "move"] {
+        let site = with_jobs(&["runs alone", "ended"]).await;
+        let [job] = site.take_exactly("a?attempts=2").await;
+        site.say(&job, "retry", json!({"delay": 0})).await;
+        // A last attempt comes alone, so the other job of this take stays with the service.
+        assert_eq!(site.take("a?attempts=2&max=2").await.len(), 1);
+        match act {
+            "truncate" => {
+                let before = netchan::channels::Before::Offset(netchan::Offset(2));
+                site.node.truncate("a", before).await.unwrap();
+            }
+            "delete" => site.node.delete("a").await.unwrap(),
+            _ => drop(site.node.set_cursor("a", "workers", Start::Latest, false).await.unwrap()),
+        }
+        site.send("a", &["new"]).await;
+        sleep(SECOND / 10).await;
+        let [job] = site.take_exactly("a?attempts=2").await;
+        assert_eq!(seen(&job).0, "new", "{act}");
+    }
+}
+
 /// NC-HTP-057
 #[tokio::test(start_paused = true)]
 async fn jobs_that_were_deleted_are_reported_once() {

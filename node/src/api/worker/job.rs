@@ -119,6 +119,13 @@ impl<Rt> Job<Rt> {
         self.queue.poll_lost(self.job.id, None).is_ready()
     }
 
+    /// Returns true if an operator has deleted the job since it was taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_truncated(&self) -> bool {
+        self.queue.is_truncated(self.offset)
+    }
+
     /// The [delay](super::WorkerBuilder::retry_delay) before the next attempt if this one fails; `None` if it is the last.
     #[must_use]
     pub fn retry_delay(&self) -> Option<Duration> {
@@ -239,6 +246,7 @@ impl<Rt: Runtime> Job<Rt> {
     ///
     /// # Errors
     /// [`ErrorKind::JobLost`]; [`ErrorKind::Content`] if the worker encrypts, since these bytes would not be: the job has failed then.
+    /// [`ErrorKind::JobFailed`] if `NAME.results` refuses this result, and the job is dead.
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).

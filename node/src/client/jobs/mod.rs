@@ -196,7 +196,7 @@ impl<R: Role> Client for JobClient<R> {
                     self.finish(Some(error));
                 }
             }
-            frame => match self.stream.on_frame(frame, now) {
+            frame => match self.stream.on_frame(frame, &self.events, now) {
                 Ok(()) => self.reconnect.mark_progress(),
                 Err(StreamEnd::Done) => self.finish(None),
                 Err(StreamEnd::Retryable(why)) => self.reconnect.restart(why, now),

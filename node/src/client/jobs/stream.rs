@@ -4,6 +4,7 @@ use std::task::Waker;
 
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::groups::MessageFlow;
+use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{Opened, StreamId};
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset};
@@ -13,6 +14,7 @@ use super::backlog::Backlog;
 use crate::client::receiver::Wanted;
 use crate::core::node::content_error;
 use crate::error::Error;
+use crate::event::{Event, Events};
 
 /// Why a stream is of no more use.
 #[derive(Debug)]
@@ -89,9 +91,9 @@ impl<R: Role> JobStream<R> {
     }
 
     /// Handles another frame that it [owns](Self::owns).
-    pub(super) fn on_frame(&mut self, frame: Frame, now: Instant) -> Result<(), StreamEnd> {
+    pub(super) fn on_frame(&mut self, frame: Frame, events: &Events, now: Instant) -> Result<(), StreamEnd> {
         match frame {
-            Frame::Data(_, data) => return self.on_data(data, now).map_err(StreamEnd::Protocol),
+            Frame::Data(_, data) => return self.on_data(data, events, now).map_err(StreamEnd::Protocol),
             Frame::End(_, end) => {
                 self.role.on_end(end);
                 return Err(StreamEnd::Done);
@@ -113,11 +115,17 @@ impl<R: Role> JobStream<R> {
         Ok(())
     }
 
-    fn on_data(&mut self, data: bytes::Bytes, now: Instant) -> Result<(), String> {
+    fn on_data(&mut self, data: bytes::Bytes, events: &Events, now: Instant) -> Result<(), String> {
         let Some(flow) = &mut self.flow else { return Ok(()) };
         flow.received(data);
         while let Some(message) = flow.next_message().map_err(|error| error.to_string())? {
-            self.role.on_message(message, now)?;
+            match message {
+                JobMessage::Warning(code, text) => {
+                    let why = Error::refusal(code, None, &text, &self.name);
+                    events.push(Event::Unavailable { channel: self.name.clone(), why });
+                }
+                message => self.role.on_message(message, now)?,
+            }
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::Assign;
-use netchan_proto::{ChannelName, Holder, Instant, LogId, Record};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, Offset, Record};
 
 use self::leases::{Contact, Lease};
 pub use self::role::WorkerRole;
@@ -121,6 +121,8 @@ struct State {
     has_drained: bool,
     /// The log in which the numbers of the jobs are offsets.
     log: LogId,
+    /// An operator has deleted its records before this offset.
+    truncated_before: Offset,
     is_sealed: bool,
     is_connected: bool,
     /// The connections that were lost.
@@ -240,10 +242,22 @@ impl State {
 
     /// Gives the jobs back that the program has not taken.
     fn return_jobs(&mut self) {
-        while let Some(WaitingJob { record, attempt, .. }) = self.remove_job(0) {
-            let returned = JobMessage::Returned(record.offset.0, attempt);
+        self.return_jobs_before(Offset::NONE);
+    }
+
+    fn return_jobs_before(&mut self, end: Offset) {
+        for job in self.jobs.iter().filter(|job| job.record.offset < end) {
+            let returned = JobMessage::Returned(job.record.offset.0, job.attempt);
             self.answers.push_back(Answer::new(returned, None, None));
+            self.repeated -= usize::from(job.attempt > 1);
         }
+        self.jobs.retain(|job| job.record.offset >= end);
+    }
+
+    /// The answer with this number on the stream has no effect. Returns the reply that a task waits for.
+    fn set_late(&mut self, answer: u64) -> Option<Arc<Settled>> {
+        let index = usize::try_from(answer.checked_sub(self.settled + 1)?).ok()?;
+        self.unsettled.get_mut(index)?.set_late()
     }
 
     /// When to give back the jobs that a shutdown has interrupted. By key, the program first gets the time to stop that it would have after
@@ -365,6 +379,11 @@ impl WorkQueue {
     /// Returns true if the channel was sealed when the worker last connected.
     pub(crate) fn is_sealed(&self) -> bool {
         lock(&self.state).is_sealed
+    }
+
+    /// Returns true if an operator has deleted the record of this job.
+    pub(crate) fn is_truncated(&self, job: Offset) -> bool {
+        job < lock(&self.state).truncated_before
     }
 
     pub(crate) fn is_closing(&self) -> bool {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use netchan_proto::groups::{Group, RestoredAt};
 use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, CursorKey};
-use netchan_proto::{ChannelName, Timestamp};
+use netchan_proto::{ChannelName, Offset, Timestamp};
 use netchan_store::{CursorError, Log, Store};
 
 use super::lists::ListedDelays;
@@ -67,7 +67,7 @@ impl Groups {
             callers: Callers::new(&self.call_memory),
             is_end_told: false,
             bury_from: at.now,
-            truncation: None,
+            truncated_before: Offset::ZERO,
             ended: None,
         };
         log.begin_changes();

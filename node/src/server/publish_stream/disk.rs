@@ -52,6 +52,7 @@ pub(in crate::server) fn claim(
         None => {
             cannot_create.map_or(Ok(()), Err)?;
             check_compression(&options).map_err(|error| error.of(&open.name))?;
+            node.check_new_name(&open.name, &options)?;
             if open.settings.expires() {
                 // An expiry that the node chooses needs no right.
                 rights.refusal(Permissions::DELETE, Some(&open.name)).map_or(Ok(()), Err)?;

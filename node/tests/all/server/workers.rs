@@ -1,5 +1,6 @@
 //! Workers and callers over a served connection: what the node answers to each message, and when a stream ends.
 
+mod operators;
 mod receipts;
 
 use std::time::Duration;

@@ -15,6 +15,8 @@ use crate::runtime::{note, now};
 
 /// An answer is on the disk after this time, if nothing holds it up.
 const ANSWER_TIME: Duration = Duration::from_secs(8);
+/// A worker knows of a deletion after this time, also on a long line.
+const NEWS_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy)]
 pub(super) struct JobRun {
@@ -38,6 +40,7 @@ impl Ledger {
         note(&format!("#{id} is begun by {program:?} as attempt {attempt}"));
         self.report.count("jobs");
         self.check_delays(place, attempt);
+        self.check_queue_exists(program, place);
         if self.plan.sharing == Sharing::ByKey {
             self.check_order(place);
         }
@@ -190,6 +193,27 @@ impl Ledger {
             ("excuse: a stop costs no attempt", was_stopped || (is_visit && run.end == End::Failed)),
             ("excuse: a restore takes attempts back", self.is_undone(HUB, before_recovery(run.began), now())),
         ])
+    }
+
+    /// A worker begins no job of a deleted queue, unless the news cannot reach it.
+    fn check_queue_exists(&mut self, program: Program, place: usize) {
+        let Place { id, log, .. } = self.places[place];
+        let Some((deleted, _)) = self.logs[log].gone else { return };
+        if now() <= deleted.plus(NEWS_TIME) {
+            return;
+        }
+        let route = Route { from: program, to: HUB };
+        let is_cut_off =
+            self.affected(deleted, |cause| route.is_broken_by(cause) || route.is_slowed_by(cause));
+        let excuse = first_excuse([("excuse: a worker has not heard of a deletion", is_cut_off)]);
+        self.judge(excuse, || format!("#{id} begins long after its queue was deleted"));
+    }
+
+    /// Counts a deletion that a worker has to hear of.
+    pub(super) fn note_deleted_queue(&mut self, log: usize) {
+        if self.jobs.iter().any(|(place, run)| self.places[*place].log == log && run.end == End::Open) {
+            self.report.count("queues deleted during a job");
+        }
     }
 
     /// A job may begin once the one before it with its key is done, or is gone.

@@ -335,6 +335,7 @@ impl Ledger {
                 };
                 note(&format!("{} is gone: {cause:?}", self.logs[index].name));
                 self.logs[index].gone = Some((now(), cause));
+                self.note_deleted_queue(index);
             }
         }
     }

@@ -49,7 +49,13 @@ impl Run {
                 self.hear(since);
                 if !channels.is_empty() {
                     let (order, index) = random(|rng| (rng.pick(orders), rng.index(channels.len())));
-                    self.carry_out(order, &channels[index]).await?;
+                    // Among many short-lived channels, the queue would seldom be drawn.
+                    let queue = channels.iter().find(|it| Family::of(it.name.as_str()) == Family::Jobs);
+                    let channel = match queue {
+                        Some(queue) if order == Order::Delete && chance(30) => queue,
+                        _ => &channels[index],
+                    };
+                    self.carry_out(order, channel).await?;
                 }
             }
         }

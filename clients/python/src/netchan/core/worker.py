@@ -24,6 +24,8 @@ RETRY_GROWTH = 60  # the longest delay by default, as a multiple of the first
 KEY_CONTACT_TIME = 5.0
 GATHER_TIME = 2.0
 _IN_MEMORY = 2**63  # the first number of a job that is not stored
+_TRUNCATED, _WARNING = 1, 2  # the detail of a Settled with the count 0
+_RESULT_REFUSED = 1  # the detail of a Late
 _PROBE = encode(Kind.RETURNED, 2**64 - 1)
 _POSTPONED = encode_tagged(b"\x01", None, ())  # the body of a Later that is no failure
 _ASSIGNMENTS = {"any": 0, "in_turn": 1, "by_key": 2}
@@ -240,7 +242,10 @@ class WorkerSession(MessageSession):
         self.wake()
 
     def _return_waiting(self, before: float = math.inf) -> None:
-        for lease in [lease for lease in self._waiting.values() if lease.confirmed < before]:
+        self._return([lease for lease in self._waiting.values() if lease.confirmed < before])
+
+    def _return(self, leases: list[Lease]) -> None:
+        for lease in leases:
             self._dequeue(lease)
             self._answer(lease, encode(Kind.RETURNED, lease.job.offset, lease.job.attempt))
 
@@ -324,6 +329,12 @@ class WorkerSession(MessageSession):
                 self._waiting_bytes += size
             case Message(Kind.SETTLED, 0, 3, excused):  # Excused (NC-WRK-141)
                 self._excused = max(excused, 0)
+            case Message(Kind.SETTLED, 0, detail, start) if detail == _TRUNCATED:
+                self._return([lease for lease in self._waiting.values() if lease.job.offset < start])
+            case Message(Kind.SETTLED, 0, detail) if detail == _WARNING:
+                self._warn(message.record)
+            case Message(Kind.LATE, _, detail, answer) if detail == _RESULT_REFUSED and answer:
+                self._warn(message.record)
             case Message(Kind.SETTLED, count) if count <= self._answers:
                 while self._unsettled and next(iter(self._unsettled)) <= count:
                     self._unsettled.popitem(last=False)
@@ -337,6 +348,11 @@ class WorkerSession(MessageSession):
                 )
             case _:
                 raise ProtocolError(f"the node has sent an unexpected {message.kind.name} to a worker")
+
+    def _warn(self, record: Record) -> None:
+        # A peer must not control the terminal.
+        text = "".join(c if c.isprintable() else "\ufffd" for c in record.payload.decode(errors="replace"))
+        logger.warning("%s: %s", self._channel, text)
 
     def _on_late(self, number: int, answer: int) -> None:
         if self._probes and answer == self._probes[0].answer:

@@ -41,7 +41,7 @@ impl LogWorker {
             }
             return Ok(());
         }
-        let Frame::Opened(_, opened) = frame else { return self.stream.on_frame(frame, now) };
+        let Frame::Opened(_, opened) = frame else { return self.stream.on_frame(frame, events, now) };
         let channel = self.stream.name.clone();
         if opened.log != self.log {
             // The new log is announced by itself.

@@ -151,8 +151,10 @@ impl Logs {
                         why.kind(),
                         ErrorKind::Deleted | ErrorKind::NoChannel | ErrorKind::Partitioned { .. }
                     );
-                    worker.stream.lost(&why, false);
-                    if is_deleted || self.options.is_one_channel || !self.options.follows {
+                    let is_over = is_deleted || self.options.is_one_channel || !self.options.follows;
+                    // A log that is tried again keeps its answers. Otherwise a job would run at each try while its result is refused.
+                    worker.stream.lost(&why, !is_over);
+                    if is_over {
                         if !is_deleted || self.options.is_one_channel {
                             self.fail(why);
                         }

@@ -8,7 +8,7 @@ use netchan_proto::conn::{Connection, Full};
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED};
 use netchan_proto::wire::{End, GapReason, Opened, Roles, StreamId, Work};
-use netchan_proto::{Instant, Offset};
+use netchan_proto::{ErrorCode, Instant, Offset};
 
 use super::{Answer, WorkQueue, replies, wake};
 use crate::client::jobs::Role;
@@ -44,6 +44,10 @@ impl Role for WorkerRole {
         let gone = if is_other { state.forget(|_| false) } else { Vec::new() };
         (state.is_connected, state.is_new, state.away_since) = (true, true, None);
         state.is_sealed = opened.sealed;
+        state.truncated_before = Offset::ZERO;
+        if let Some(share) = &mut state.share {
+            share.forget_before(opened.first);
+        }
         drop(state);
         self.queue.say_lost(replies(gone), "the channel was deleted");
     }
@@ -163,11 +167,21 @@ impl Role for WorkerRole {
                 );
             }
             JobMessage::Late(_, answer) => {
-                let index = answer.checked_sub(state.settled + 1).and_then(|it| usize::try_from(it).ok());
-                let sent = index.and_then(|index| state.unsettled.get_mut(index));
-                let late = sent.and_then(Answer::set_late);
+                let late = state.set_late(answer);
                 drop(state);
                 self.queue.say_lost(late, "it came after the lease was over");
+            }
+            JobMessage::ResultRefused(_, answer, why) => {
+                let refused = state.set_late(answer);
+                drop(state);
+                let why = Error::refusal(ErrorCode::DENIED, None, &why, &self.queue.name);
+                let error = Error::new(ErrorKind::JobFailed, why.to_string()).with_channel(why.channel());
+                refused.inspect(|settled| settled.send(Err(error)));
+            }
+            // The node finds that the records are gone when it is to hand them out again, and reports the gap.
+            JobMessage::Truncated(start) => {
+                state.truncated_before = start;
+                state.return_jobs_before(start);
             }
             JobMessage::Gone(from, to) => {
                 let text =

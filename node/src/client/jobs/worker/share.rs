@@ -8,11 +8,11 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::Instant;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{MessageFlow, UNSTORED};
 use netchan_proto::limits::{AHEAD_TIME, TURN_TIME};
 use netchan_proto::wire::{Assign, Work};
+use netchan_proto::{Instant, Offset};
 
 use super::{Answer, IDLE_TIME, State, TakenJob, WaitingJob, WorkQueue};
 use crate::error::{Error, ErrorKind};
@@ -155,6 +155,11 @@ impl Share {
             self.renews_at.get_or_insert(now.plus(lease / 3));
         }
         self.renews_at
+    }
+
+    /// Forgets the waiting jobs whose records were deleted while there was no stream.
+    pub(super) fn forget_before(&mut self, first: Offset) {
+        self.unbegun.retain(|job| job.record.offset >= first);
     }
 
     /// The stream is lost while these jobs wait. The next one names them, so that they lose no attempt.
