@@ -10,8 +10,8 @@ use netchan_proto::wire::{
 };
 use netchan_proto::{ChannelName, CursorName, Instant, LogId, Offset, Pattern};
 
-use super::Push;
 use super::run::INTERVAL;
+use super::{Class, Push};
 use crate::api::lane::Lane;
 use crate::client::deletion;
 use crate::driver::Runtime;
@@ -234,14 +234,9 @@ impl<Rt: Runtime> Push<Rt> {
         };
         match at_hub.await.map(|lane| lane.position()) {
             Ok(Some(at)) => Ok(Unpushed::From(at.offset)),
-            Err(error) if error.is_retryable() || concerns_all(&error) => Err(error),
+            Err(error) if self.class_of(&error) != Class::OfChannel => Err(error),
             _ if is_earlier && self.cursor.is_none() => Ok(Unpushed::Unknown),
             _ => Ok(Unpushed::From(known)),
         }
     }
-}
-
-/// Returns true if the hub has not answered for the one channel, but is away or has refused the push.
-fn concerns_all(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Unreachable | ErrorKind::Auth | ErrorKind::Version | ErrorKind::Closed)
 }

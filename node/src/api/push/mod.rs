@@ -201,15 +201,37 @@ struct Push<Rt: Runtime> {
     progress: Mutex<Progress>,
 }
 
+/// The consequence of an error for a push.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Class {
+    /// Records are gone, or may be.
+    Loss,
+    /// All channels would meet it, so the push ends.
+    Fatal,
+    /// A node has not answered for the channel, and may do so later.
+    Unanswered,
+    /// It concerns one channel.
+    OfChannel,
+}
+
 impl<Rt: Runtime> Push<Rt> {
+    fn class_of(&self, error: &Error) -> Class {
+        match error.kind() {
+            kind if kind.is_loss() || error.why() == Some(ErrorCause::UnknownEnd) => Class::Loss,
+            ErrorKind::MissedDeletions => Class::Loss,
+            ErrorKind::Auth | ErrorKind::Version | ErrorKind::Config => Class::Fatal,
+            ErrorKind::Unreachable if self.options.patience.is_some() => Class::Fatal,
+            ErrorKind::Unreachable | ErrorKind::Closed => Class::Unanswered,
+            _ if error.is_retryable() => Class::Unanswered,
+            _ => Class::OfChannel,
+        }
+    }
+
     fn report(&self, error: Error) {
         if let Some(listener) = &mut *lock(&self.on_error) {
             return listener(error);
         }
-        let is_loss = error.kind().is_loss()
-            || error.kind() == ErrorKind::MissedDeletions
-            || error.why() == Some(ErrorCause::UnknownEnd);
-        if is_loss {
+        if self.class_of(&error) == Class::Loss {
             self.runtime.warn_of_loss(&error);
             lock(&self.untold_loss).get_or_insert(error);
         } else {

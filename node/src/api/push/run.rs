@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use netchan_proto::{ChannelName, Instant, LogId, LogInfo, Offset};
 
-use super::Push;
 use super::finished::Finished;
 use super::log::lost_at_hub;
+use super::{Class, Push};
 use crate::client::publisher::Publisher;
 use crate::driver::{BoxFuture, Runtime};
 use crate::error::{Error, ErrorCause, ErrorKind};
@@ -55,7 +55,7 @@ pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> 
         .await;
     }
     let copied = poll_fn(|cx| copies.poll(cx)).await;
-    if copied.as_ref().is_err_and(|error| ends_all(&push, error)) {
+    if copied.as_ref().is_err_and(|error| push.class_of(error) == Class::Fatal) {
         return copied;
     }
     let fetched = push.fetch_deletions(&mut reporter).await;
@@ -117,7 +117,7 @@ impl<Rt: Runtime> Copies<Rt> {
             let (log, _) = self.running.swap_remove(index);
             lock(&self.push.progress).running.remove(&log);
             match copied {
-                Err(error) if ends_all(&self.push, &error) => return Poll::Ready(Err(error)),
+                Err(error) if self.push.class_of(&error) == Class::Fatal => return Poll::Ready(Err(error)),
                 Err(error) if self.failure.is_some() => self.push.report(error),
                 Err(error) => self.failure = Some(error),
                 Ok(Some((log, sender))) if self.push.options.follows => self.finished.add(log, sender),
@@ -224,7 +224,7 @@ async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) ->
                 }
                 INTERVAL
             }
-            _ if ends_all(&push, &error) => return Err(error),
+            _ if push.class_of(&error) == Class::Fatal => return Err(error),
             // The last push before the end may run beside one that follows, and goes first.
             ErrorKind::Superseded if !push.options.follows => INTERVAL,
             _ if !push.options.follows => return Err(error),
@@ -238,13 +238,5 @@ async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) ->
             }
         };
         push.runtime.pause(pause).await;
-    }
-}
-
-/// Returns true if all channels would meet this error.
-fn ends_all<Rt: Runtime>(push: &Push<Rt>, error: &Error) -> bool {
-    match error.kind() {
-        ErrorKind::Unreachable => push.options.patience.is_some(),
-        kind => matches!(kind, ErrorKind::Auth | ErrorKind::Version | ErrorKind::Config),
     }
 }
