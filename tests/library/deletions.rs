@@ -535,3 +535,35 @@ async fn merging_goes_on_when_a_channel_is_replaced_before_its_first_record_is_t
     while timeout(Duration::from_secs(1), receiver.next_event()).await.is_ok() {}
     assert_eq!(drain(&mut receiver).await, ["chat/1 0", "chat/1 deleted", "chat/2 0"]);
 }
+
+// NC-CUR-045, NC-REM-016
+#[tokio::test]
+async fn a_restored_cursor_whose_channel_is_then_deleted_gets_its_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = async || Node::builder().data_dir(dir.path()).start().await.unwrap();
+    let node = start().await;
+    for channel in ["chat/1", "chat/2"] {
+        send(&node, channel, 1).await;
+    }
+    let mut receiver = chats(&node).cursor("view").follow(false).open().await.unwrap();
+    while receiver.recv().await.unwrap().is_some() {}
+    receiver.commit_received().await.unwrap();
+    drop(receiver);
+    send(&node, "chat/1", 2).await;
+    node.shutdown(HOUR).await.unwrap();
+    std::fs::write(dir.path().join("restored"), "").unwrap();
+
+    let node = start().await;
+    // These are the positions of a receiver that has not been told its roll-back yet.
+    let untold = chats(&node).cursor("view").open().await.unwrap().positions();
+    node.delete("chat/1").await.unwrap();
+    for builder in [chats(&node).resume(untold), chats(&node).cursor("view")] {
+        let mut receiver = builder.follow(false).open().await.unwrap();
+        let mut told = Vec::new();
+        while let Some(received) = receiver.recv().await.transpose() {
+            told.push(describe(received));
+        }
+        told.retain(|line| line.starts_with("chat/1"));
+        assert_eq!(told, ["chat/1 1..3", "chat/1 deleted"]);
+    }
+}
