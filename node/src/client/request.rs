@@ -48,11 +48,14 @@ pub struct PendingRequest {
 impl PendingRequest {
     /// Sends `request` to `to`, which is how errors name the node.
     pub fn new(node: &NodeCore, request: Request, to: impl Into<String>) -> PendingRequest {
+        // A node takes a commit only from a receiver.
+        let role =
+            if matches!(request, Request::CursorCommit(_)) { Roles::RECEIVES } else { Roles::PUBLISHES };
         PendingRequest {
             request,
             following: VecDeque::new(),
             node: to.into(),
-            reconnect: Reconnect::new(node, Roles::PUBLISHES),
+            reconnect: Reconnect::new(node, role),
             stream: None,
             replies: Vec::new(),
             items: 0,

@@ -2,6 +2,7 @@
 
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use netchan::admin::CursorInfo;
 use netchan::{CursorName, Epoch, Error, ErrorKind, LogId, Offset, Permissions, Position, Start};
 use serde::Deserialize;
 use serde_json::json;
@@ -57,14 +58,28 @@ async fn commit(channel: &Channel, name: &CursorName, offset: &str) -> Result<()
 
 /// The position of a cursor. It is in another log than `log` if the channel was created again since its last commit.
 async fn position(channel: &Channel, name: &CursorName, log: LogId) -> Result<Option<Position>, Error> {
-    let mut cursor =
-        channel.node.cursors(&channel.target).await?.into_iter().find(|it| it.key.cursor == *name);
-    if let (Some(listed), Some(gateway)) = (&cursor, channel.node.gateway()) {
-        let key = listed.key.clone();
-        cursor = channel.disk.openings.run(move || gateway.cursor(&key)).await?.or(cursor);
-    }
+    let cursors = channel.node.cursors(&channel.target).await?;
+    let Some(listed) = cursors.into_iter().find(|it| it.key.cursor == *name) else { return Ok(None) };
+    let position = for_receiver(channel, listed).await?.position;
     // A receiver that has waited for its channel leaves a cursor without a position.
-    Ok(cursor.map(|it| it.position.of(log).or(it.position.iter().next()).unwrap_or(beginning(log))))
+    Ok(Some(position.of(log).or(position.iter().next()).unwrap_or(beginning(log))))
+}
+
+/// After a restore, a receiver gets another position than the listed one, which leads to its roll-back.
+async fn for_receiver(channel: &Channel, listed: CursorInfo) -> Result<CursorInfo, Error> {
+    if let Some(gateway) = channel.node.gateway() {
+        let key = listed.key.clone();
+        if let Some(cursor) = channel.disk.openings.run(move || gateway.cursor(&key)).await? {
+            return Ok(cursor);
+        }
+    }
+    channel.node.restored_cursor(&listed).await.or_else(|error| match error.kind() {
+        // It is an ordinary cursor, or that of an earlier log or of a group.
+        ErrorKind::BeyondEnd | ErrorKind::OtherLog | ErrorKind::CursorTaken => Ok(listed),
+        // It has no position, or has changed since it was listed.
+        ErrorKind::NoCursor | ErrorKind::CursorMoved => Ok(listed),
+        _ => Err(error),
+    })
 }
 
 /// The start of a read from a cursor; `None` if there is no such cursor yet.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::fixture::Site;
+use crate::handover::start_owner;
 
 /// Asserts that every kind of read at `offset` gets 410 with these fields. Returns the records after the problem.
 async fn gone(site: &Site, offset: &str, fields: Value) -> String {
@@ -41,6 +42,16 @@ async fn truncated_records_are_a_gap() {
 /// NC-CUR-045
 #[tokio::test]
 async fn a_read_from_a_restored_cursor_is_a_rollback_until_the_next_commit() {
+    read_from_a_restored_cursor(false).await;
+}
+
+/// NC-CUR-045
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_beside_the_holder_of_the_directory_tells_a_restored_cursor_too() {
+    read_from_a_restored_cursor(true).await;
+}
+
+async fn read_from_a_restored_cursor(has_other_holder: bool) {
     const CURSOR: &str = "PUT /v1/cursor/a?name=c";
     let site = Site::new().await;
     let offset = site.call("PUT a", &[], "0").await.offset();
@@ -49,7 +60,9 @@ async fn a_read_from_a_restored_cursor_is_a_rollback_until_the_next_commit() {
     let dir = site.stop().await;
     fs::write(dir.path().join("restored"), "").unwrap();
 
-    let site = Site::start(Node::builder(), dir).await;
+    let holder = has_other_holder.then(|| start_owner(dir.path()));
+    let site = Site::start(Node::builder().shared(has_other_holder), dir).await;
+    assert_eq!(site.node.gateway().is_none(), has_other_holder);
     let error = site.get("a?from_cursor=c").await.is(410).error("rollback").await;
     assert_eq!((&error["from"], &error["next"]), (&json!(1), &json!(offset)));
     let stored = site.get("/v1/cursor/a?name=c").await.json().await;
@@ -57,6 +70,7 @@ async fn a_read_from_a_restored_cursor_is_a_rollback_until_the_next_commit() {
     assert_eq!(gone(&site, stored["offset"].as_str().unwrap(), rollback).await, "[1]");
     site.call(CURSOR, &[], &json!({"offset": offset}).to_string()).await.is(204);
     assert_eq!(site.read("a?from_cursor=c").await, "[1]");
+    assert!(holder.is_none_or(|mut holder| holder.wait().unwrap().success()));
 }
 
 /// NC-HTP-004

@@ -3,7 +3,7 @@
 use netchan::{ErrorKind, Tokens};
 use tokio::time::sleep;
 
-use crate::fixture::{Reply, SECOND, Site};
+use crate::fixture::{Reply, SECOND, Site, wait_until};
 
 const MAIN: &str = "authorization: Bearer main";
 const STRANGER: [&str; 2] = ["origin: https://other.example", "sec-fetch-site: cross-site"];
@@ -75,7 +75,7 @@ async fn without_a_proxy_a_long_poll_at_now_waits_for_the_next_record() {
     for channel in ["scores/a", "private"] {
         let line = format!("GET {channel}?live=long-poll&offset=now");
         let (reply, end) = tokio::join!(site.call(&line, &[MAIN], ""), async {
-            sleep(3 * SECOND).await;
+            wait_until(async || !site.node.readers(channel).await.unwrap().readers.is_empty()).await;
             site.call(&format!("POST {channel}"), &[MAIN], "2").await.offset()
         });
         reply.is(200).has("stream-next-offset", &end);

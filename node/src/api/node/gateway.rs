@@ -1,6 +1,6 @@
 //! The methods for programs that serve a node's channels by another protocol.
 
-use netchan_proto::wire::Note;
+use netchan_proto::wire::{CursorCommit, CursorInfo, Note, Reply, Request};
 use std::time::Duration;
 
 use netchan_proto::{ChannelName, LogInfo, Permissions, ProducerId, Rights, Settings, Token};
@@ -77,6 +77,28 @@ impl<Rt: Runtime> Node<Rt> {
     #[doc(hidden)]
     pub fn gateway(&self) -> Option<Gateway> {
         Gateway::new(self.0.node())
+    }
+
+    /// Returns a listed cursor of this machine as its receiver would get it, if it was restored. It asks with a commit that changes
+    /// nothing (NC-CUR-045), since taking the cursor would end its receiver.
+    ///
+    /// # Errors
+    /// [`ErrorKind::BeyondEnd`] if it is not restored; [`ErrorKind::NoCursor`] if it has no position; those of any commit.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    #[doc(hidden)]
+    pub fn restored_cursor(&self, listed: &CursorInfo) -> Rt::Output<Result<CursorInfo, Error>> {
+        let request = listed.position.only().map(|position| {
+            let position = position.restored().into();
+            let commit = CursorCommit { key: listed.key.clone(), generation: listed.generation, position };
+            (None, Request::CursorCommit(commit))
+        });
+        let request = request.ok_or_else(|| Error::new(ErrorKind::NoCursor, "the cursor has no position"));
+        self.request(request, |reply| match reply {
+            Reply::Cursor(info) => Ok(info),
+            reply => Err(reply),
+        })
     }
 
     /// Gives each channel of this node that never had an expiry the one that `decode` finds in a producer's note.
