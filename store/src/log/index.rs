@@ -24,6 +24,8 @@ struct Entry {
 pub(super) struct Damage {
     pub(super) from: Offset,
     pub(super) to: Offset,
+    /// A time that is later than all of theirs, if one is known.
+    until: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -68,7 +70,7 @@ impl Index {
         if at.offset > self.known.offset || next.offset <= at.offset || self.damage_at(at.offset).is_some() {
             return;
         }
-        self.damage.push(Damage { from: at.offset, to: next.offset });
+        self.damage.push(Damage { from: at.offset, to: next.offset, until: time });
         self.entries.retain(|entry| entry.at.offset < at.offset || entry.at.offset >= next.offset);
         self.ends.clear();
         if next.offset > self.known.offset {
@@ -89,6 +91,16 @@ impl Index {
 
     pub(super) fn damage_at(&self, offset: Offset) -> Option<Damage> {
         self.damage.iter().copied().find(|damage| damage.from <= offset && offset < damage.to)
+    }
+
+    /// The first of the damaged records right before `offset` that may have `time` or a later one; without any, `offset`.
+    pub(super) fn before_damage(&self, mut offset: Offset, time: Timestamp) -> Offset {
+        while let Some(damage) = self.damage.iter().find(|damage| damage.to == offset)
+            && damage.until.is_none_or(|until| until > time)
+        {
+            offset = damage.from;
+        }
+        offset
     }
 
     /// Where the first known damage at or after `offset` begins, or `end`.
@@ -214,7 +226,10 @@ mod tests {
         let known = index.known();
         index.note_damage(known, Location { offset: Offset(9), pos: 8192 }, Some(Timestamp(7)));
         index.note(&header(9, 1, 8, 7), 8192);
-        assert_eq!(index.damage_at(Offset(5)), Some(Damage { from: Offset(5), to: Offset(9) }));
+        assert_eq!(
+            index.damage_at(Offset(5)),
+            Some(Damage { from: Offset(5), to: Offset(9), until: Some(Timestamp(7)) })
+        );
         assert_eq!(index.damage_at(Offset(9)), None);
         assert_eq!(index.before(Offset(9)), Location { offset: Offset(9), pos: 8192 });
     }
@@ -233,7 +248,10 @@ mod tests {
         let known = index.known();
         index.note_damage(locations[3], locations[4], Some(Timestamp(4)));
         index.note_damage(locations[3], locations[4], Some(Timestamp(4)));
-        assert_eq!(index.damage_at(Offset(3)), Some(Damage { from: Offset(3), to: Offset(4) }));
+        assert_eq!(
+            index.damage_at(Offset(3)),
+            Some(Damage { from: Offset(3), to: Offset(4), until: Some(Timestamp(4)) })
+        );
         assert_eq!((index.before(Offset(2)), index.before(Offset(4))), (locations[0], locations[4]));
         assert_eq!((index.before(Offset(9)), index.known()), (locations[4], known));
     }

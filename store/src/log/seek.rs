@@ -139,7 +139,8 @@ impl LogCore {
     }
 
     /// The offset of the first visible record whose time is `time` or later, or the visible end. It is before the log's first record
-    /// if such records were removed, and 0 if their segment is gone, since nothing tells then how many they were.
+    /// if such records were removed, and 0 if their segment is gone, since nothing tells then how many they were. Damaged records
+    /// count as such records unless they are known to be older.
     fn first_at(&self, time: Timestamp) -> Result<Offset, LogError> {
         loop {
             match self.try_first_at(time) {
@@ -166,14 +167,18 @@ impl LogCore {
                 high = middle;
             }
         }
-        // If damage hides the end of a segment, the answer is the start of the next one.
         let mut found = visible;
+        let mut batch_time = Timestamp(i64::MAX);
         for segment in &segments[low..] {
             // The first segment may begin with truncated records.
-            if let Some(offset) = self.first_in(&self.extent(segment.base.max(first))?, time)? {
+            if let Some((offset, header)) = self.first_in(&self.extent(segment.base.max(first))?, time)? {
                 found = offset;
+                batch_time = header.base_time;
                 break;
             }
+        }
+        if batch_time > time {
+            found = self.before_damage(&segments, low, found, time)?;
         }
         if found > first || first == Offset::ZERO {
             return Ok(found);
@@ -183,6 +188,30 @@ impl LogCore {
         Ok(if began_earlier { Offset::ZERO } else { found })
     }
 
+    /// Moves `found` back over the damaged records that may have `time` or a later one. The heads show that the segments before the
+    /// index `searched` are older, but a repair writes heads without knowing the times of the records that it declares lost.
+    fn before_damage(
+        &self,
+        segments: &[Arc<Segment>],
+        searched: usize,
+        mut found: Offset,
+        time: Timestamp,
+    ) -> Result<Offset, LogError> {
+        let earlier = segments.partition_point(|segment| segment.base < found);
+        for (index, segment) in segments[..earlier].iter().enumerate().rev() {
+            let head = segment.head(&*self.env.disk).map_err(|error| self.read_error(segment, error))?;
+            if head.is_some_and(|head| head.lost_to.is_some()) {
+                found = segment.base;
+            } else if index >= searched {
+                found = segment.index().before_damage(found, time);
+            }
+            if found > segment.base {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
     /// The time of the record before a segment's first. If the segment's head is damaged, one that makes the search go to older
     /// segments.
     fn previous_time(&self, segment: &Arc<Segment>) -> Result<Timestamp, LogError> {
@@ -190,7 +219,8 @@ impl LogCore {
         Ok(head.map_or(Timestamp(i64::MAX), |head| head.previous_time))
     }
 
-    fn first_in(&self, extent: &Extent, time: Timestamp) -> Result<Option<Offset>, LogError> {
+    /// The first intact record at or after `time`, and the header of its batch.
+    fn first_in(&self, extent: &Extent, time: Timestamp) -> Result<Option<(Offset, BatchHeader)>, LogError> {
         let file = self.open_segment(&extent.segment)?;
         self.index_start(extent, &*file)?;
         let mut at = extent.segment.index().before_time(time);
@@ -198,7 +228,7 @@ impl LogCore {
             match self.find_header(extent, &*file, at, |header| header.last_time() >= time) {
                 Ok(Some((at, header))) => {
                     let stored = read_batch(extent, &*file, at, &header)?;
-                    return Ok(Some(first_in_batch(header, stored, time)));
+                    return Ok(Some((first_in_batch(header, stored, time), header)));
                 }
                 Ok(None) => return Ok(None),
                 Err(LogError::Damaged { to, .. }) => {

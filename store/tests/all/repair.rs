@@ -360,6 +360,10 @@ fn a_damaged_batch_becomes_a_declared_loss_between_what_holds() {
     }
     let (records, holes) = read_from(&log, Offset(0), 1 << 20);
     assert_eq!(holes, [(from, to)]);
+    // NC-POS-038
+    let before_loss = records.iter().rfind(|record| record.offset < from).map(|record| record.timestamp);
+    let in_loss = before_loss.map_or(netchan_proto::Timestamp::MIN, |time| time.plus_nanos(1));
+    assert_eq!(log.resolve(&netchan_proto::Start::Time(in_loss)).unwrap().start, from);
     for record in records {
         assert_eq!(log.resolve(&netchan_proto::Start::Time(record.timestamp)).unwrap().start, record.offset);
     }

@@ -116,7 +116,7 @@ impl<'a> Adviser<'a> {
                 status.warn(format_args!("{}: records that were sent after --since are gone", args.target));
             }
             // A receiver that begins at a time is told its gap.
-            if args.start.since.is_none() || args.start.last.is_some() {
+            if args.start.since.is_none() {
                 status.show(deleted);
             }
             status.show(later);

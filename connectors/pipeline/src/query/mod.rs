@@ -67,7 +67,8 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Span {
-    /// The first of them in each channel. Of a channel without any, the end.
+    /// The first of them in each channel. Of a channel without any, the end. If records at the selection's start are gone and may be among
+    /// them, the position is before their gap.
     pub first: ChannelPositions,
     /// Where the query has ended in each channel.
     pub ends: ChannelPositions,
@@ -190,11 +191,26 @@ impl<'a> Query<'a> {
     /// # Errors
     /// A receiver fails.
     pub async fn resolve(&mut self, start: Start) -> Result<ChannelPositions> {
+        Ok(self.resolve_with_gaps(start).await?.0)
+    }
+
+    /// Also returns where the first gap begins in each channel that lacks records at `start`.
+    async fn resolve_with_gaps(
+        &mut self,
+        start: Start,
+    ) -> Result<(ChannelPositions, BTreeMap<LogId, Offset>)> {
         let mut none = self.selection.clone().from(start);
         none.until = Some(Timestamp::MIN);
         let mut source = self.open(none).await?;
-        while self.next(&mut source).await?.is_some() {}
-        Ok(source.positions())
+        let mut gaps = BTreeMap::new();
+        while let Some(next) = self.next_or_gap(&mut source).await? {
+            if let Err(gap) = next
+                && let (ErrorKind::Gap { from, .. }, Some(log)) = (gap.kind(), gap.log())
+            {
+                gaps.entry(log).or_insert(from);
+            }
+        }
+        Ok((source.positions(), gaps))
     }
 
     async fn find_last(&mut self, count: u64, is_per_channel: bool) -> Result<Span> {
@@ -206,7 +222,7 @@ impl<'a> Query<'a> {
             // The last N of all channels are among the last N of each.
             return Ok(Span::of(self.newest(Newest::new(count, is_per_channel), count, None).await?.0));
         }
-        let first = self.resolve(start).await?;
+        let (first, gaps) = self.resolve_with_gaps(start).await?;
         let end = self.resolve(Start::Latest).await?;
         let limit = match until {
             Some(until) => self.resolve(Start::Time(until)).await?,
@@ -230,7 +246,14 @@ impl<'a> Query<'a> {
                     || reach / GROWTH >= between(&first, &end, channel, log)
             };
             if end.iter().all(|(channel, at)| is_whole(channel, at.log) || newest.has_all_of(at.log)) {
-                return Ok(Span::of(newest));
+                let mut span_first = newest.first_positions();
+                // The missing records may be among the last ones, so the receiver has to be told their gap.
+                for (channel, at) in first.iter().filter(|(_, at)| !newest.has_all_of(at.log)) {
+                    if let Some(&offset) = gaps.get(&at.log) {
+                        span_first.set(channel.clone(), Position { offset, ..*at });
+                    }
+                }
+                return Ok(Span { first: span_first, ends: newest.ends });
             }
             reach = reach.saturating_mul(GROWTH);
         }
