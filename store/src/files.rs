@@ -39,6 +39,13 @@ pub fn has_reliable_syncfs(dir: impl std::os::fd::AsFd) -> bool {
     is_plain && reports_sync_errors(&rustix::system::uname().release().to_string_lossy())
 }
 
+/// At least the number of bytes that were written to a socket and that its peer has not taken, or 0 if the socket does not tell. The peer of
+/// a Unix socket takes them by reading, and that of TCP by acknowledging.
+#[cfg(target_os = "linux")]
+pub fn queued_in_socket(socket: &File) -> u64 {
+    crate::os::queued_in_socket(socket)
+}
+
 #[cfg(target_os = "linux")]
 fn reports_sync_errors(release: &str) -> bool {
     let numbers = release.split(|char: char| !char.is_ascii_digit()).map_while(|it| it.parse::<u32>().ok());

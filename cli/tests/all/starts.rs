@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Read;
 use std::process::Stdio;
 
+use crate::damage::{flip_bit, segment};
 use crate::program::TestDir;
 
 /// A channel with the records a to e.
@@ -34,6 +35,43 @@ fn last_counts_the_records_after_another_start() {
             let found = dir.run(&format!("recv {target} --no-follow {words}")).success().text();
             assert_eq!(found.replace('\n', ""), expected, "{target} {words}");
         }
+    }
+}
+
+#[test]
+fn last_reports_the_records_after_its_start_that_are_gone_if_too_few_remain() {
+    let dir = letters();
+    dir.run("truncate x --before 3 --yes").success();
+    for words in ["x --since 1h", "x* --since 1h", "x* --since 1h --each", "x --from 1"] {
+        let last = |count| dir.run(&format!("recv {words} --no-follow --last {count}"));
+        let enough = last(2).success();
+        assert_eq!((enough.text().as_str(), enough.stderr.as_str()), ("d\ne\n", ""), "{words}");
+        assert_eq!(last(3).code(3).text(), "d\ne\n", "{words}");
+    }
+    dir.run("truncate x --before 5 --yes").success();
+    assert_eq!(dir.run("recv x --since 1h --last 1 --no-follow").code(3).text(), "");
+}
+
+// NC-POS-038
+#[test]
+fn a_time_at_a_damaged_header_is_a_gap_also_after_a_repair() {
+    for damaged in 0..3 {
+        let dir = TestDir::new();
+        let lines = ["a", "b", "c", "d"];
+        lines.iter().for_each(|line| dir.send("x", &format!("{line}\n")));
+        let times = dir.run("recv x --from earliest --no-follow --format %t").success().lines();
+        let bytes = fs::read(segment(&dir, "x")).unwrap();
+        let mut headers = (0..bytes.len()).step_by(8).filter(|at| bytes[*at..].starts_with(b"NCB1"));
+        flip_bit(&segment(&dir, "x"), headers.nth(damaged).unwrap() + 16);
+        let since = |index: usize| dir.run(&format!("recv x --no-follow --since {}", times[index]));
+        let check = || {
+            assert_eq!(since(damaged).code(3).lines(), lines[damaged + 1..]);
+            assert_eq!(since(damaged + 1).success().lines(), lines[damaged + 1..]);
+        };
+        check();
+        dir.run("repair");
+        dir.run("verify").success();
+        check();
     }
 }
 
@@ -113,6 +151,37 @@ fn records_that_the_reader_of_a_pipe_has_not_read_come_again() {
         assert_eq!(run(10), b"a\nb\nc\nd\ne\n", "{place}");
         dir.run_with_stdin("send x --listen none", b"f\n").success();
         assert_eq!(run(2), b"f\n", "{place}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn records_that_the_reader_of_a_socket_has_not_read_come_again() {
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+
+    for place in ["--position at", "--cursor c"] {
+        let dir = letters();
+        let words = format!("recv x --no-follow {place}");
+        let run = |count: usize| {
+            let (mut reader, output) = UnixStream::pair().unwrap();
+            let mut receiver =
+                dir.netchan(&words).stdout(OwnedFd::from(output)).stderr(Stdio::null()).spawn().unwrap();
+            let mut read = vec![0; count];
+            reader.read_exact(&mut read).unwrap();
+            drop(reader);
+            assert!(receiver.wait().unwrap().success(), "{place}");
+            read
+        };
+        assert_eq!(run(1), b"a", "{place}");
+        assert_eq!(run(10), b"a\nb\nc\nd\ne\n", "{place}");
+
+        // The reader ends while a write waits for room.
+        let lines = (0..20_000).map(|number| format!("{number:099}\n")).collect::<Vec<_>>().concat();
+        dir.run_with_stdin("send x --listen none", lines.as_bytes()).success();
+        assert!(lines.as_bytes().starts_with(&run(1_000_000)), "{place}");
+        let rest = dir.run(&words).success().text();
+        assert!(lines.ends_with(&rest) && rest.len() >= 1_000_000, "{place}: {}", rest.len());
     }
 }
 

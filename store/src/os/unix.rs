@@ -294,3 +294,12 @@ pub(crate) fn drop_cached(file: &File, bytes: std::ops::Range<u64>) {
     // It fails only where the call is not available, as in some sandboxes.
     let _ = rustix::fs::fadvise(file, bytes.start, Some(len), rustix::fs::Advice::DontNeed);
 }
+
+#[cfg(target_os = "linux")]
+pub(crate) fn queued_in_socket(socket: &File) -> u64 {
+    let mut bytes: libc::c_int = 0;
+    #[allow(unsafe_code, reason = "rustix lacks the call")]
+    // SAFETY: TIOCOUTQ takes a pointer to an `int`, which outlives the call. The socket is open while it is borrowed.
+    let status = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    if status == 0 { u64::try_from(bytes).unwrap_or(0) } else { 0 }
+}

@@ -6,13 +6,14 @@
 use std::fs::{File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, retry_on_intr, write};
 
 use super::length::{Length, length_of, saved_length, truncate_to};
+use super::pipe;
 use crate::error::{Context, Error, Result};
 use crate::export::event::{Event, Events};
 
@@ -156,7 +157,7 @@ impl OutputFile {
     /// # Errors
     /// Its type cannot be read.
     pub(crate) fn as_pipe(&self) -> io::Result<Option<&File>> {
-        Ok(self.file.metadata()?.file_type().is_fifo().then_some(&self.file))
+        Ok(pipe::is_pipe(&self.file)?.then_some(&self.file))
     }
 
     /// Makes what was written survive a power failure, if it went to a regular file.

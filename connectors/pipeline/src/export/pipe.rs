@@ -1,7 +1,10 @@
 //! Waits for the reader of a pipe. Bytes that it has not read when it ends are lost, and their write has succeeded all the same.
+//!
+//! Node.js and systemd give a program a socket in place of a pipe. It counts as one on Linux, since other systems do not show its unread bytes.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileTypeExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -22,6 +25,16 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 pub(super) struct Flow {
     pub(super) written: u64,
     pub(super) read: u64,
+}
+
+/// Returns true if the reader of this output can be waited for.
+pub(super) fn is_pipe(output: &File) -> io::Result<bool> {
+    let kind = output.metadata()?.file_type();
+    Ok(kind.is_fifo() || (cfg!(target_os = "linux") && kind.is_socket()))
+}
+
+pub(super) fn is_socket(output: &File) -> bool {
+    output.metadata().is_ok_and(|metadata| metadata.file_type().is_socket())
 }
 
 /// Blocks until the reader has read the bytes that are in the pipe now. No system has an event for that, so it looks again and again.
@@ -59,8 +72,15 @@ pub(super) fn wait_until_read(pipe: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// The number of bytes in the pipe, of all its writers.
+/// The number of bytes in the pipe, of all its writers. A socket adds the bytes that it needs to manage them.
 pub(super) fn unread(pipe: &File) -> io::Result<u64> {
+    #[cfg(target_os = "linux")]
+    if is_socket(pipe) {
+        let queued = netchan::files::queued_in_socket(pipe);
+        // A reader that ends empties the socket too, but sets an error first if anything was left.
+        let is_reset = poll_for_room(pipe, Duration::ZERO)?.contains(PollFlags::ERR);
+        return if is_reset { Err(ErrorKind::BrokenPipe.into()) } else { Ok(queued) };
+    }
     if !cfg!(target_vendor = "apple") {
         return Ok(ioctl_fionread(pipe)?);
     }

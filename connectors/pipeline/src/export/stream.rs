@@ -30,6 +30,7 @@ pub(crate) struct OutputStream {
     written_unterminated: bool,
     awaits_reader: bool,
     flow: Flow,
+    has_failed: bool,
 }
 
 impl OutputStream {
@@ -45,6 +46,7 @@ impl OutputStream {
             written_unterminated,
             awaits_reader: false,
             flow: Flow::default(),
+            has_failed: false,
         }
     }
 
@@ -108,7 +110,9 @@ impl OutputStream {
         if self.written_unterminated {
             self.buffer.splice(..0, self.encoder.ending().iter().copied());
         }
-        self.file.write_all(&self.buffer).map_err(write_error)?;
+        let written = self.file.write_all(&self.buffer);
+        self.has_failed |= written.is_err();
+        written.map_err(write_error)?;
         self.flow.written += self.buffer.len() as u64;
         self.written_unterminated = self.unterminated;
         self.buffer.clear();
@@ -137,7 +141,14 @@ impl OutputStream {
     }
 
     fn awaited_pipe(&self) -> io::Result<Option<&File>> {
-        if self.awaits_reader && self.flow.read < self.flow.written { self.file.as_pipe() } else { Ok(None) }
+        if !self.awaits_reader || self.flow.read >= self.flow.written {
+            return Ok(None);
+        }
+        match self.file.as_pipe()? {
+            // The write has taken the error by which a socket shows that bytes were left unread.
+            Some(pipe) if self.has_failed && pipe::is_socket(pipe) => Err(io::ErrorKind::BrokenPipe.into()),
+            pipe => Ok(pipe),
+        }
     }
 
     /// The file that takes the records.
@@ -163,7 +174,7 @@ impl OutputStream {
 
 fn write_error(error: io::Error) -> Error {
     match error.kind() {
-        io::ErrorKind::BrokenPipe => Error::OutputClosed,
+        io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => Error::OutputClosed,
         _ => Error::Io { what: "the output cannot be written".into(), source: error },
     }
 }
