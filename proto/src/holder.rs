@@ -41,6 +41,9 @@ impl fmt::Display for Holder {
 }
 
 impl NodeId {
+    /// Ends the id of a relay. Earlier releases take that for any temporary one.
+    const RELAY: [u8; 8] = [0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0];
+
     /// The id of a node without a data directory, from random bytes.
     #[must_use]
     pub fn temporary(mut random: [u8; 16]) -> NodeId {
@@ -52,5 +55,20 @@ impl NodeId {
     #[must_use]
     pub fn is_temporary(self) -> bool {
         self.0.ends_with(&[0; 4])
+    }
+
+    /// A [temporary](Self::temporary) id for a node that is a member only while it passes connections on to the holder of a data directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_relay(mut random: [u8; 16]) -> NodeId {
+        random[8..].copy_from_slice(&NodeId::RELAY);
+        NodeId(random)
+    }
+
+    /// Returns true if the node has a data directory, or is [known to serve one](Self::of_relay).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serves_directory(self) -> bool {
+        !self.is_temporary() || self.0.ends_with(&NodeId::RELAY)
     }
 }

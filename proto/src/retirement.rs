@@ -90,26 +90,39 @@ impl fmt::Display for Notice {
 /// The states of the last [`MAX_MEMBERS`] nodes that had a notice.
 #[derive(Clone, Debug, Default)]
 pub struct Retirements {
-    nodes: BTreeMap<NodeId, (Timestamp, State)>,
+    nodes: BTreeMap<NodeId, Stored>,
     /// The same nodes, by the time of their notices.
     by_age: BTreeSet<(Timestamp, NodeId)>,
+}
+
+/// The notice that holds for a node. Each node that keeps a copy gives it a time of its own.
+#[derive(Clone, Debug)]
+struct Stored {
+    state: State,
+    first: Timestamp,
+    last: Timestamp,
 }
 
 impl Retirements {
     /// Applies a notice that was stored at `time`.
     pub fn apply(&mut self, Notice { node, state }: Notice, time: Timestamp) {
-        if let Some((since, known)) = self.nodes.get(&node) {
-            let says_less = match (known, &state) {
+        let mut first = time;
+        if let Some(known) = self.nodes.get_mut(&node) {
+            if known.state == state {
+                known.first = known.first.min(time);
+                first = known.first;
+            }
+            let says_less = match (&known.state, &state) {
                 (State::Retired { .. }, State::Gone) => true,
                 (State::Retired { at, .. }, State::Back { epoch }) => epoch <= at,
                 _ => false,
             };
-            if says_less || time < *since {
+            if says_less || time < known.last {
                 return;
             }
-            self.by_age.remove(&(*since, node));
+            self.by_age.remove(&(known.last, node));
         }
-        self.nodes.insert(node, (time, state));
+        self.nodes.insert(node, Stored { state, first, last: time });
         self.by_age.insert((time, node));
         if self.nodes.len() > MAX_MEMBERS
             && let Some((_, oldest)) = self.by_age.pop_first()
@@ -121,12 +134,30 @@ impl Retirements {
     /// The state of a node that has ever retired.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<&State> {
-        self.nodes.get(&node).map(|(_, state)| state)
+        self.nodes.get(&node).map(|stored| &stored.state)
     }
 
     /// The states of all such nodes.
     pub fn states(&self) -> impl Iterator<Item = &State> {
-        self.nodes.values().map(|(_, state)| state)
+        self.nodes.values().map(|stored| &stored.state)
+    }
+
+    /// The time of the first copy of a node's notice.
+    #[must_use]
+    pub fn since(&self, node: NodeId) -> Option<Timestamp> {
+        self.nodes.get(&node).map(|stored| stored.first)
+    }
+
+    /// The nodes whose notices have no copy from `time` or before.
+    pub fn after(&self, time: Timestamp) -> impl Iterator<Item = NodeId> {
+        let later = self.by_age.range((time, NodeId::NONE)..).map(|(_, node)| *node);
+        later.filter(move |node| self.since(*node) > Some(time))
+    }
+
+    /// The time of the last copy of any notice.
+    #[must_use]
+    pub fn newest(&self) -> Option<Timestamp> {
+        self.by_age.last().map(|(time, _)| *time)
     }
 
     /// Returns true if the node has retired or is gone, and has not come back.

@@ -139,7 +139,7 @@ pub(super) async fn of_cluster(
                 rows.extend(channels.into_iter().map(row));
             }
             // It has no data directory, and need not listen.
-            Err(_) if member.node.is_temporary() => {}
+            Err(_) if !member.node.serves_directory() => {}
             Err(error) => {
                 failed = true;
                 status.warn(format_args!("{}: {error}", place.trim_end_matches('/')));

@@ -255,3 +255,103 @@ fn retire_waits_for_every_cursor_and_for_results_and_dead_jobs() {
     }
     retire("**").success();
 }
+
+// NC-MEM-039, NC-ALL-013
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_a_member_has_only_relayed_to_is_down_without_that_member() {
+    let cluster = Cluster::new();
+    cluster.dir.send("app --data-dir hub", "hub\n");
+    cluster.dir.send("app --data-dir web1", "web1\n");
+    let _holder = netchan::Node::builder().data_dir(cluster.dir.path("web1")).start().await.unwrap();
+    let (_hub, seed) = cluster.serve("hub", "");
+    let start = || {
+        let (relay, _) = cluster.serve("web1", &format!("--join {seed}"));
+        cluster.wait_for("web1", "member");
+        relay
+    };
+    let collect = "recv app --all --from earliest --no-follow";
+    let assert_whole = || {
+        wait_until("a run without a missing node", || cluster.run("ls --all").status.success().then_some(()));
+        assert_eq!(cluster.run(collect).success().lines().len(), 2);
+    };
+    let assert_missing = || {
+        assert_fails(cluster.run("ls --all"), "the list is incomplete");
+        assert_fails(cluster.run("send new --in-cluster"), "may be on web1");
+        assert_eq!(assert_fails(cluster.run(collect), "web1").lines(), ["hub"]);
+    };
+
+    let relay = start();
+    assert_whole();
+    relay.signal("TERM");
+    relay.wait().success();
+    cluster.wait_for("web1", "failed");
+    assert_missing();
+
+    let relay = start();
+    assert_whole();
+    // The cluster takes some seconds to notice.
+    drop(relay);
+    assert_missing();
+    wait_until("the node to be declared gone", || {
+        cluster.run("retire --gone web1").status.success().then_some(())
+    });
+    cluster.run(collect).success();
+}
+
+/// Runs a host whose channel `app` has one record, which the cursor `archive` reads, and retires it.
+fn run_and_retire(cluster: &Cluster, name: &str, join: &str) {
+    cluster.dir.send(&format!("app --data-dir {name}"), "record\n");
+    let (host, _) = cluster.serve(name, join);
+    cluster.wait_for(name, "member");
+    cluster.run_on(name, "recv app --no-follow --cursor archive").success();
+    cluster.run_on(name, "retire app --cursor archive --wait 3m").success();
+    host.signal("TERM");
+    host.wait().success();
+    wait_until("the host to stop", || {
+        (!has_line_with(&cluster.run("members").text(), &[name, "member"])).then_some(())
+    });
+}
+
+// NC-HST-028
+#[test]
+fn a_collector_says_once_that_a_host_has_come_and_ended_between_its_runs() {
+    let cluster = Cluster::new();
+    cluster.dir.send("app --data-dir hub", "{\"id\":1}\n");
+    cluster.dir.send("other --data-dir hub", "record\n");
+    let (_hub, seed) = cluster.serve("hub", "");
+    let join = format!("--join {seed}");
+    let recv = "recv app --all --no-follow --position at";
+    let collectors = [recv, "load app db --key-field id --all"];
+    let of_other_channel = "recv other --all --no-follow --position other";
+    for command in [collectors[0], collectors[1], of_other_channel] {
+        cluster.run(command).success();
+    }
+    for name in ["web1", "web2"] {
+        run_and_retire(&cluster, name, &join);
+    }
+    for command in collectors {
+        let said = cluster.run(command).code(3).stderr;
+        assert!(said.contains("these are lost: the offsets 0 to 0 of app"), "{said}");
+        cluster.run(command).success();
+    }
+    cluster.run(of_other_channel).success();
+    for _ in 0..2 {
+        cluster.run("recv app --all --no-follow --position later").success();
+    }
+
+    cluster.run(&format!("retire --gone {}", "ab".repeat(16))).success();
+    assert!(cluster.run(recv).code(3).stderr.contains("node abababab has ended for good"));
+    cluster.run(recv).success();
+}
+
+#[test]
+fn a_wait_for_a_channel_of_the_cluster_names_the_member_that_is_down() {
+    let cluster = Cluster::new();
+    let (_hub, seed) = cluster.serve("hub", "");
+    stop_the_member_with_jobs(&cluster, &format!("--join {seed}"));
+    for words in ["jobs --no-follow", "j* --no-follow", "jobs"] {
+        let said = cluster.run(&format!("recv {words} --all --from earliest --wait 1s")).code(1).stderr;
+        let last = said.lines().last().unwrap_or_default();
+        assert!(last.contains("web1") && !said.contains("no such channel"), "{words}: {said}");
+    }
+}

@@ -90,7 +90,8 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// its cursors, after it has moved the others.
     ///
     /// A node that has [retired](crate::Node::retire) and stopped is forgotten, with its positions. If records of it were not received,
-    /// `recv` returns [`ErrorKind::Retired`] once.
+    /// `recv` returns [`ErrorKind::Retired`] once. A receiver that [resumes](Self::resume) is also told of the nodes that have come and
+    /// ended since its last run.
     pub fn all(self) -> PatternBuilder<Rt> {
         PatternBuilder { is_of_all: true, ..self }
     }

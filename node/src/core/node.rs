@@ -168,6 +168,14 @@ impl NodeCore {
         })))
     }
 
+    /// Marks the temporary id of a new node as [that of a relay](NodeId::of_relay), if `is_relay` is true.
+    pub(crate) fn relaying(mut self, is_relay: bool) -> NodeCore {
+        if is_relay && let Some(inner) = Arc::get_mut(&mut self.0) {
+            inner.id = NodeId::of_relay(inner.id.0);
+        }
+        self
+    }
+
     /// The node's identity.
     #[must_use]
     pub fn id(&self) -> NodeId {

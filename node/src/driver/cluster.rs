@@ -40,6 +40,8 @@ const RESOLVE_RETRY: Duration = Duration::from_secs(2);
 const RESOLVE_TIME: Duration = Duration::from_secs(10);
 /// How often to look whether a channel exists that a member looks for.
 const CHANNEL_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause before the holder of the data directory is asked for its id again. It is mostly just starting or stopping.
+const HOLDER_RETRY: Duration = Duration::from_secs(1);
 /// How long the first answer of another member may take before the user is told what to check.
 const JOIN_TIME: Duration = Duration::from_secs(5);
 /// Ports to try if the system may choose one: it must be free for TCP and UDP.
@@ -188,6 +190,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             ));
         }
         if self.local_addr().is_some() {
+            if node.store().is_none() && self.settings.may_only_relay() {
+                self.spawn_until_shutdown(name_directory(Arc::downgrade(self), cluster.clone()));
+            }
             self.spawn_until_shutdown(returns::note_returns(Arc::downgrade(self), cluster.clone()));
             self.spawn_until_shutdown(answer(Arc::downgrade(self), cluster));
         }
@@ -520,6 +525,20 @@ async fn warn_if_alone<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Cluste
              run with the same token, and that they and this node reach each other: over UDP, or over TCP at the address that each \
              listens on"
         );
+    }
+}
+
+/// Tells the members which data directory this node serves, so that they miss it when this node is gone.
+async fn name_directory<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Cluster) {
+    while let Some(runtime) = node.upgrade()
+        && !cluster.has_left()
+    {
+        if let Ok(holder) = runtime.status_here().await {
+            return cluster.with(|members, now| members.relay_to(now, holder.node));
+        }
+        let timer = runtime.runtime().timer();
+        drop(runtime);
+        pause(timer, HOLDER_RETRY).await;
     }
 }
 

@@ -211,13 +211,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             runtime,
             committer: Mutex::new(committer),
             tasks: Tasks::default(),
-            node: RwLock::new(NodeCore::with(
-                Rt::adapt(settings.node.clone()),
-                Arc::clone(&tokens),
-                Arc::clone(&spare_port),
-                settings.links(),
-                settings.all_defaults(None)?,
-            )?),
+            node: RwLock::new(
+                NodeCore::with(
+                    Rt::adapt(settings.node.clone()),
+                    Arc::clone(&tokens),
+                    Arc::clone(&spare_port),
+                    settings.links(),
+                    settings.all_defaults(None)?,
+                )?
+                .relaying(settings.joins_as_relay()),
+            ),
             tokens,
             token_file: Mutex::default(),
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),

@@ -105,7 +105,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Of members that cannot be asked, those that may have channels: they have not retired, and are not this machine's node.
     pub(crate) async fn still_missing(self: &Arc<Self>, mut members: Vec<MemberInfo>) -> Vec<MemberInfo> {
-        members.retain(|member| !member.node.is_temporary());
+        // The directory behind a relay is listed itself once that has stopped.
+        members.retain(|it| {
+            if it.state.is_running() { it.node.serves_directory() } else { !it.node.is_temporary() }
+        });
         if !members.is_empty()
             && self.has_storage()
             && let Ok(here) = self.status_here().await

@@ -74,6 +74,7 @@ impl Members {
         }
         self.events.push_back(Event::Joined(member));
         self.swim.resize(self.peers.alive());
+        self.tell_directory(node);
         self.ask(node);
     }
 
@@ -87,6 +88,7 @@ impl Members {
         }
         if before.session != member.session {
             self.give_up_messages(member.node);
+            self.tell_directory(member.node);
             self.ask(member.node);
         }
         if member.differs_from(&before) {
@@ -100,6 +102,7 @@ impl Members {
         let standing = if left { Standing::Left } else { Standing::Failed };
         self.peers.set(member.clone(), standing, now).tried = now;
         self.give_up_messages(node);
+        self.note_directory_of(now, &member);
         self.events.push_back(if left { Event::Left(member) } else { Event::Failed(member) });
         for name in self.directory.remove_node(node) {
             self.events.push_back(Event::Lost { name, node });

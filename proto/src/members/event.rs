@@ -34,7 +34,7 @@ pub enum Event {
     Left(Arc<Member>),
     /// A member did not answer, nor did any other member reach it. It is tried again.
     Failed(Arc<Member>),
-    /// A member has other addresses or another name, or was restarted, which its session tells.
+    /// A member has other addresses or another name, or was restarted, which its session tells. Or it has told which data directory it serves.
     Changed(Arc<Member>),
     /// A message that this node sent has arrived in the member's inbox, or will not.
     Delivery {

@@ -39,8 +39,13 @@ impl fmt::Display for KnownNode {
 }
 
 impl Members {
-    /// The known nodes that are not among the [`nodes`](Self::nodes), and since when they count as failed.
+    /// The known nodes that are neither among the [`nodes`](Self::nodes) nor behind a running member, and since when they count as failed.
     pub fn absent(&self) -> impl Iterator<Item = (&KnownNode, Instant)> {
+        let relayed = self.relayed();
+        self.unmet().filter(move |(known, _)| !relayed.contains(&known.node))
+    }
+
+    fn unmet(&self) -> impl Iterator<Item = (&KnownNode, Instant)> {
         // Clients read no longer list, and must not miss a running member for these.
         let room = MAX_MEMBERS.saturating_sub(self.peers.alive() + self.peers.gone());
         let absent = self.absent.values().filter(|(known, _)| self.peers.get(known.node).is_none());
@@ -51,7 +56,7 @@ impl Members {
     #[must_use]
     pub fn known(&self) -> Vec<KnownNode> {
         let peers = self.peers.iter().filter_map(|peer| self.as_known(peer.member.node));
-        peers.chain(self.absent().map(|(known, _)| known.clone())).collect()
+        peers.chain(self.unmet().map(|(known, _)| known.clone())).collect()
     }
 
     /// Counts these nodes as failed until they are met. They are not looked for, since one that has left may be in another cluster by now.

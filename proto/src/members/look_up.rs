@@ -81,7 +81,7 @@ impl Members {
     }
 
     /// Questions are repeated, so a member with too many unconfirmed messages gets this one later.
-    fn post_or_drop(&mut self, to: NodeId, content: Content) {
+    pub(super) fn post_or_drop(&mut self, to: NodeId, content: Content) {
         if self.post(to, content).is_err() {
             self.stats.over_limit += 1;
         }

@@ -144,6 +144,7 @@ impl Members {
             match content.kind {
                 Content::PROGRAM | Content::LONG => self.stats.over_limit += u64::from(is_refused),
                 Content::DISMISSED => self.events.push_back(Event::Dismissed { by: node }),
+                Content::RELAYS => self.handle_relay(now, from, &content),
                 _ => self.handle_names(now, node, &content),
             }
         }

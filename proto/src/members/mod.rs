@@ -55,6 +55,7 @@
 //! | `checks` | members whose death was rumoured |
 //! | `seeds`, `recall` | addresses at which the cluster is looked for; members of the earlier run |
 //! | `known` | nodes that count as down until they retire |
+//! | `relays` | members that serve the data directory of another program |
 //! | `clones` | other running nodes with this node's id |
 //! | `mail`, `inbox`, `directory` | unconfirmed messages; unread ones; which nodes have which channels |
 //! | `receive`, `send`, `upkeep` | datagrams in and out, and what happens from time to time |
@@ -85,6 +86,7 @@ mod peers;
 mod reach;
 mod recall;
 mod receive;
+mod relays;
 mod routes;
 mod seeds;
 mod send;
@@ -150,6 +152,8 @@ pub struct Members {
     recalled: Recalled,
     /// Known nodes from before this run or from over a day ago, with the time since which they are down. `peers` overrides it.
     absent: BTreeMap<NodeId, (KnownNode, Instant)>,
+    /// The data directory to whose holder this node passes connections on.
+    relays_to: Option<NodeId>,
     other_sessions: Vec<OtherSession>,
     checks: Checks,
     sync: Sync,
@@ -209,6 +213,7 @@ impl Members {
             seeds: Seeds::default(),
             recalled: Recalled::default(),
             absent: BTreeMap::new(),
+            relays_to: None,
             other_sessions: Vec::new(),
             checks: Checks::default(),
             sync: Sync::new(now),

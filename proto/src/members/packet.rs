@@ -149,6 +149,8 @@ impl Content {
     pub(super) const DISMISSED: u8 = 4;
     /// The id of a message between programs that came over a connection.
     pub(super) const LONG: u8 = 5;
+    /// The id of the data directory to whose holder the sender passes connections on.
+    pub(super) const RELAYS: u8 = 6;
 }
 
 /// News about a member.

@@ -37,6 +37,8 @@ pub(super) struct Peer {
     pub(super) window: ReplayWindow,
     pub(super) outbox: Outbox,
     pub(super) receipts: Receipts,
+    /// The data directory to whose holder it passes connections on.
+    pub(super) relays_to: Option<NodeId>,
 }
 
 /// An address at which a node was reached before another one.
@@ -64,6 +66,7 @@ impl Peer {
             window: ReplayWindow::default(),
             outbox: Outbox::default(),
             receipts: Receipts::default(),
+            relays_to: None,
         }
     }
 

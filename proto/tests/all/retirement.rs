@@ -54,3 +54,15 @@ fn only_the_last_nodes_are_remembered() {
     }
     assert_eq!([0, 1, MAX_MEMBERS].map(|number| known.has_ended(node(number))), [false, true, true]);
 }
+
+// NC-HST-028
+#[test]
+fn a_later_copy_of_a_notice_does_not_make_it_new() {
+    let gone = Notice { node: NodeId([1; 16]), state: State::Gone };
+    for times in [[5, 7], [7, 5]] {
+        let mut known = Retirements::default();
+        times.into_iter().for_each(|time| known.apply(gone.clone(), Timestamp(time)));
+        assert_eq!([4, 5].map(|time| known.after(Timestamp(time)).count()), [1, 0]);
+        assert_eq!(known.newest(), Some(Timestamp(7)));
+    }
+}

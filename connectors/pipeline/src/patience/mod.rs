@@ -7,7 +7,7 @@ mod unreadable;
 
 use std::time::Duration;
 
-use netchan::{Error, ErrorKind, Event};
+use netchan::{Error, ErrorKind, Event, Holder};
 use tokio::time::Instant;
 
 use self::unreadable::Unreadable;
@@ -38,6 +38,8 @@ pub struct Patience {
     has_wildcard: bool,
     /// Since when there is no connection or no channel, and why.
     missing: Option<(Instant, Error)>,
+    /// The nodes of the cluster that cannot be reached. They may have a channel that all others lack.
+    lost_holders: Vec<Holder>,
     /// `None` for a command that follows, which waits for such channels for ever.
     unreadable: Option<Unreadable>,
 }
@@ -90,6 +92,7 @@ impl Patience {
             is_pattern: has_wildcard,
             has_wildcard,
             missing: None,
+            lost_holders: Vec::new(),
             unreadable: (!follows).then(Unreadable::new),
         }
     }
@@ -120,8 +123,7 @@ impl Patience {
         match event {
             // With a time to wait, a channel must match in that time.
             Event::Connected { .. } if self.is_pattern && !self.was_connected && self.waits() => {
-                let why = if self.has_wildcard { "no channel matches" } else { "there is no such channel" };
-                self.set_missing(Error::new(ErrorKind::NoChannel, why), now);
+                self.set_missing(self.no_match(), now);
                 Some(Change::NoMatch)
             }
             Event::Connected { .. } if !self.is_pattern => None,
@@ -141,6 +143,18 @@ impl Patience {
             Event::Waiting => {
                 self.set_missing(Error::new(ErrorKind::NoChannel, "there is no such channel"), now);
                 Some(Change::NoChannel)
+            }
+            Event::HolderLost { holder, .. }
+            | Event::HolderBack { holder, .. }
+            | Event::HolderRetired { holder, .. } => {
+                self.lost_holders.retain(|lost| lost.node() != holder.node());
+                if matches!(event, Event::HolderLost { .. }) && !self.was_connected {
+                    self.lost_holders.push(holder.clone());
+                }
+                if self.missing().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel) {
+                    self.set_missing(self.no_match(), now);
+                }
+                None
             }
             _ => None,
         }
@@ -207,6 +221,19 @@ impl Patience {
         let limit = if left.why.kind() == ErrorKind::DiskFull { self.first? } else { self.later? };
         let deadline = left.since.checked_add(limit.max(NODE_STARTS))?;
         Some((deadline, Outage::Unreadable { why: left.why, count: left.count }))
+    }
+
+    fn no_match(&self) -> Error {
+        let unknown = "no node that answers has such a channel";
+        let why = match &self.lost_holders[..] {
+            [] if self.has_wildcard => "no channel matches".to_owned(),
+            [] => "there is no such channel".to_owned(),
+            [holder] => format!("{unknown}, and {holder} cannot be reached"),
+            [holder, others @ ..] => {
+                format!("{unknown}, and {holder} and {} more cannot be reached", others.len())
+            }
+        };
+        Error::new(ErrorKind::NoChannel, why)
     }
 
     /// Returns true if it waits for a channel that is missing.

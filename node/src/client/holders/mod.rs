@@ -19,12 +19,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, CursorName, Holder, Instant, NodeId, Pattern, Position, Start};
+use netchan_proto::{ChannelName, CursorName, Holder, Instant, NodeId, Pattern, Position, Start, Timestamp};
 
 use self::commits::Commit;
 pub use self::nodes::Listed;
 use self::nodes::Part;
 pub(crate) use self::nodes::ends_search;
+use self::retired::Ended;
 use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
 use crate::error::Error;
@@ -45,8 +46,8 @@ pub struct HoldersCore {
     reports_deletions: bool,
     /// It continues at the positions of an earlier run.
     resumes: bool,
-    /// Nodes that have retired and stopped, and still have a part or positions.
-    to_forget: BTreeMap<NodeId, Holder>,
+    /// Nodes that have retired and stopped, and whose notices are not handled yet, in the order of those.
+    to_forget: BTreeMap<(Timestamp, NodeId), Ended>,
     events: Events,
     logs: Arc<Mutex<Logs>>,
     /// The size of the table of logs at which deleted ones are removed.

@@ -44,7 +44,7 @@ impl Listed {
 
     /// Returns true if it will probably answer. Most members without a data directory accept no connection.
     fn is_likely(&self) -> bool {
-        self.is_running && !self.holder.node().is_temporary()
+        self.is_running && self.holder.node().serves_directory()
     }
 
     /// The time for which a receiver or worker that does not follow makes new attempts at it, unless the program has set one.
@@ -79,7 +79,7 @@ pub(super) struct Part {
     pub(super) retry_at: Option<Instant>,
     pub(super) head: Option<Head>,
     /// It was known at the start, and this is its first receiver.
-    is_initial: bool,
+    pub(super) is_initial: bool,
     /// Connections that were lost or could not be made, since the last one that worked.
     pub(super) losses: u32,
     is_reported_lost: bool,
@@ -115,7 +115,7 @@ impl Part {
 
     /// Whether records may be missed without this node.
     pub(super) fn matters(&self) -> bool {
-        self.core.as_ref().is_some_and(|core| match self.node().is_temporary() || self.was_follower {
+        self.core.as_ref().is_some_and(|core| match !self.node().serves_directory() || self.was_follower {
             true => core.logs().next().is_some(),
             false => !core.has_no_channels(),
         })
@@ -164,7 +164,7 @@ impl HoldersCore {
         for index in (0..self.parts.len()).rev() {
             let part = &self.parts[index];
             if !self.is_closing
-                && !self.to_forget.contains_key(&part.node())
+                && !self.is_to_forget(part.node())
                 && !part.is_connected()
                 && nodes.iter().all(|listed| listed.holder.node() != part.node())
             {
@@ -199,7 +199,7 @@ impl HoldersCore {
             .options
             .give_up
             .map(|give_up| give_up.after)
-            .filter(|_| !listed.holder.node().is_temporary());
+            .filter(|_| listed.holder.node().serves_directory());
         let give_up = after.or(default).map(|after| GiveUp { after, since: self.now });
         let options = PatternOptions { give_up, ..self.options.clone() };
         let (holder, logs) = (listed.holder.clone(), Arc::clone(&self.logs));
@@ -271,7 +271,22 @@ impl HoldersCore {
             } else if is_patient && part.matters() && !std::mem::replace(&mut part.is_reported_lost, true) {
                 self.events.push(Event::HolderLost { holder: part.listed.holder.clone(), why });
             }
+        } else if self.is_known_down(&self.parts[index]) {
+            let part = &mut self.parts[index];
+            part.is_reported_lost = true;
+            let why = Error::new(ErrorKind::Unreachable, "it has failed or left");
+            self.events.push(Event::HolderLost { holder: part.listed.holder.clone(), why });
         }
+    }
+
+    /// Returns true if a stopped node is to be reported although no attempt has failed. One at a machine that is off takes long.
+    fn is_known_down(&self, part: &Part) -> bool {
+        !self.is_closing
+            && !part.listed.is_running
+            && !part.is_reported_lost
+            && part.matters()
+            && !self.waits_for(part)
+            && !self.is_to_forget(part.node())
     }
 
     /// The receiver of a node has ended with an error. The others go on.
@@ -334,7 +349,7 @@ impl HoldersCore {
         let unknown = || self.parts.iter().filter(|part| had_cursor(part).is_none());
         let was_used = self.parts.iter().any(|part| had_cursor(part) == Some(true));
         if was_used || !unknown().any(|part| self.waits_for(part)) {
-            let is_unsure = unknown().any(|part| !part.node().is_temporary() && !part.was_follower);
+            let is_unsure = unknown().any(|part| part.node().serves_directory() && !part.was_follower);
             self.start =
                 Some(if was_used || is_unsure { self.options.later_start() } else { self.options.start });
         }
@@ -358,7 +373,8 @@ impl HoldersCore {
         let saved = &mut lock(&self.logs).saved;
         let holders =
             saved.entries().filter_map(|(holder, ..)| holder).chain(nodes.iter().map(|it| &it.holder));
-        let known: BTreeSet<NodeId> = holders.map(Holder::node).collect();
+        let retired = self.to_forget.keys().map(|(_, node)| *node);
+        let known: BTreeSet<NodeId> = holders.map(Holder::node).chain(retired).collect();
         saved.retain_places(|node| known.contains(&node));
     }
 
@@ -376,7 +392,7 @@ impl HoldersCore {
     /// An error for each node with a saved position that the cluster does not list.
     fn report_unlisted(&mut self) {
         let mut seen: Vec<NodeId> =
-            self.parts.iter().map(Part::node).chain(self.to_forget.keys().copied()).collect();
+            self.parts.iter().map(Part::node).chain(self.to_forget.keys().map(|(_, node)| *node)).collect();
         for (holder, channel, _) in lock(&self.logs).saved.entries() {
             if let Some(holder) =
                 holder.filter(|holder| !holder.node().is_temporary() && !seen.contains(&holder.node()))

@@ -37,12 +37,14 @@ impl HoldersCore {
             if let Some(received) = received {
                 return Next::Record(received);
             }
-            if !std::mem::replace(&mut is_tended, true) {
+            let was_tended = std::mem::replace(&mut is_tended, true);
+            if !was_tended {
                 self.tend(now);
-                if let Some(error) = self.forget_retired(now) {
-                    return Next::Error(error);
-                }
-            } else if self.errors.is_empty() && self.failure.is_none() && !self.end_if_done() {
+            }
+            if let Some(error) = self.forget_retired(now) {
+                return Next::Error(error);
+            }
+            if was_tended && self.errors.is_empty() && self.failure.is_none() && !self.end_if_done() {
                 return Next::Idle;
             }
         }

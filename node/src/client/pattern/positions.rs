@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use netchan_proto::{ChannelName, Holder, LogId, NodeId, Position};
+use netchan_proto::{ChannelName, Holder, LogId, NodeId, Position, Timestamp};
 
 use super::shared_map::SharedMap;
+
+/// The key of the place among the notices of retired nodes. As one of the places, it is kept by all programs that save positions.
+const NOTICES: NodeId = NodeId([0xff; 16]);
 
 /// Positions in several channels, to resume from. A receiver by pattern gives its own; a program can store them.
 ///
@@ -132,7 +135,8 @@ impl ChannelPositions {
     }
 
     /// How far each node's deletions were reported. A receiver of a single node has [`NodeId::NONE`] for it. A program that stores the
-    /// entries one by one stores these too, to be told of channels that come and go while it is away.
+    /// entries one by one stores these too, to be told of channels that come and go while it is away. A receiver of all holders has
+    /// one more, by which it is told the same of nodes.
     pub fn places(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.1.iter().map(|(node, place)| (*node, *place))
     }
@@ -150,12 +154,24 @@ impl ChannelPositions {
     }
 
     pub(crate) fn retain_places(&mut self, keep: impl Fn(NodeId) -> bool) {
-        self.1.retain(|node, _| keep(*node));
+        self.1.retain(|node, _| *node == NOTICES || keep(*node));
+    }
+
+    /// The time up to which the notices of retired nodes were handled (NC-HST-028).
+    pub(crate) fn notices_until(&self) -> Option<Timestamp> {
+        self.place_on(NOTICES).map(|place| Timestamp(place.cast_signed()))
+    }
+
+    /// Moves that time forward.
+    pub(crate) fn pass_notices(&mut self, until: Timestamp) {
+        if Some(until) > self.notices_until() {
+            self.set_place(NOTICES, Some(until.0.max(1).cast_unsigned()));
+        }
     }
 
     /// Returns true if no receiver has left a trace in them.
     pub(crate) fn is_of_first_run(&self) -> bool {
-        self.is_empty() && self.1.is_empty()
+        self.is_empty() && self.1.keys().all(|node| *node == NOTICES)
     }
 }
 

@@ -47,6 +47,17 @@ impl Settings {
         self.role() == Role::Borrower
     }
 
+    /// Returns true if the node was told to listen, and passes connections on for as long as another program holds the directory.
+    pub(in crate::driver) fn may_only_relay(&self) -> bool {
+        self.must_listen && self.role().may_relay()
+    }
+
+    /// Returns true if the node is a member under a temporary id only while it passes connections on. A borrower stays one when it has
+    /// returned the directory, and a node that joins at once may never listen.
+    pub(super) fn joins_as_relay(&self) -> bool {
+        self.role() == Role::Standby && self.joining.as_holder
+    }
+
     /// Returns true if the node serves peers or a bucket, and so needs the directory even while it has no handle. A standby's
     /// program asks for the directory itself.
     pub(super) fn takes_over_unasked(&self) -> bool {
