@@ -114,7 +114,10 @@ pub(super) struct FoundCalls {
 #[derive(Debug)]
 struct Outcomes {
     kind: &'static str,
+    caller: u64,
     start: Start,
+    /// The caller has jobs from 0.1.2 or before, whose results do not name their calls.
+    takes_unnamed: bool,
     /// Up to where it was read; `None` before that.
     next: Option<Offset>,
     jobs: BTreeMap<u64, Offset>,
@@ -136,10 +139,12 @@ impl CallFinder {
         }
         let (caller, from) = (first.id.caller, first.from);
         let (mut jobs, mut since) = (CallerJobs::new(asked), Timestamp(i64::MAX));
+        let mut has_old_jobs = false;
         let mut see = |record: &Record, job: Option<Offset>| {
             if let Some((job, number)) = job.zip(call_number(caller, record)) {
                 jobs.add(asked, number, job);
                 since = since.min(record.timestamp);
+                has_old_jobs |= record.headers().call().is_some_and(|call| call.caller == caller);
             }
         };
         read_all(log, from, |job| see(job, Some(job.offset))).map_err(error_frame)?;
@@ -152,7 +157,8 @@ impl CallFinder {
                 read_all(&outcomes, start, |it| see(it, job_of(group, it))).map_err(error_frame)?;
             }
         }
-        let outcomes = |kind| Outcomes::new(kind, Start::Time(before(since, SLACK)));
+        let start = Start::Time(before(since, SLACK));
+        let outcomes = |kind| Outcomes { takes_unnamed: has_old_jobs, ..Outcomes::new(kind, caller, start) };
         Ok(CallFinder { caller, from, jobs, results: outcomes(RESULTS), dead: outcomes(DEAD) })
     }
 
@@ -202,8 +208,8 @@ impl CallFinder {
         }
         // A clock that was set back gives an outcome an earlier time than its job.
         if self.results.start != Start::Earliest {
-            self.results = Outcomes::new(RESULTS, Start::Earliest);
-            self.dead = Outcomes::new(DEAD, Start::Earliest);
+            self.results = Outcomes::new(RESULTS, self.caller, Start::Earliest);
+            self.dead = Outcomes::new(DEAD, self.caller, Start::Earliest);
         }
         let found = self.outcome(node, group, job, number)?;
         Ok(found.unwrap_or_else(|| Found::Refused(number, NO_RESULT.to_owned())))
@@ -253,8 +259,8 @@ fn open_outcomes(node: &NodeCore, group: &JobGroup, kind: &str) -> Result<Option
 }
 
 impl Outcomes {
-    fn new(kind: &'static str, start: Start) -> Outcomes {
-        Outcomes { kind, start, next: None, jobs: BTreeMap::new() }
+    fn new(kind: &'static str, caller: u64, start: Start) -> Outcomes {
+        Outcomes { kind, caller, start, takes_unnamed: false, next: None, jobs: BTreeMap::new() }
     }
 
     /// The record about `job`. Remembers those about `jobs`, which may be looked for next.
@@ -272,7 +278,10 @@ impl Outcomes {
                 None => log.resolve(&self.start).map_err(error_frame)?.start,
             };
             let next = read_all(&log, from, |record| {
-                if let Some(job) = job_of(group, record).filter(|job| jobs.contains(job)) {
+                if let Some(job) = job_of(group, record).filter(|job| jobs.contains(job))
+                    // An earlier queue of this name had other jobs at these offsets.
+                    && (call_number(self.caller, record).is_some() || (self.takes_unnamed && record.headers().call().is_none()))
+                {
                     self.jobs.insert(job.0, record.offset);
                 }
             });

@@ -1,5 +1,6 @@
 //! The channels `NAME.results` and `NAME.dead`, with what has become of the jobs of the channel NAME.
 
+use netchan_proto::batch::known_headers::CALL;
 use netchan_proto::filter::is_json;
 use netchan_proto::groups::Dead;
 use netchan_proto::limits::MAX_HEADERS;
@@ -43,7 +44,7 @@ pub(super) fn job_of(group: &JobGroup, record: &Record) -> Option<Offset> {
 }
 
 /// `record` with these headers before its own. It may be too large then.
-pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewRecord {
+fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewRecord {
     let about = NewRecord::new(record.payload.clone());
     let about = labels.iter().fold(about, |about, (name, value)| about.header(name, value));
     let about = match record.key() {
@@ -51,6 +52,21 @@ pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewReco
         None => about,
     };
     record.headers().fold(about, |whole, (name, value)| whole.header(name, value))
+}
+
+/// The record of a result. That of a call gets its header from `job`, by which a caller finds it also after the queue has removed the job.
+pub(super) fn result_record(group: &JobGroup, result: &Record, job: Option<&Record>) -> NewRecord {
+    let mut labels = labels(group, result.offset);
+    let Some(job) = job.filter(|job| job.headers().call().is_some()) else {
+        return with_labels(result, &labels);
+    };
+    labels.extend(job.headers().get(CALL).map(|call| (CALL, String::from_utf8_lossy(call).into_owned())));
+    let record = with_labels(result, &labels);
+    // The empty result that stands for Done has no key yet.
+    match result.key().or(job.key()) {
+        Some(key) => record.key(key.clone()),
+        None => record,
+    }
 }
 
 /// The record of a dead job. It has all headers of the job, which may be needed to run it again, and the labels that fit beside them.

@@ -14,10 +14,10 @@ use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
 use super::outcomes::{
-    Appended, DEAD, RESULTS, append, beside, dead_record, labels, name_beside, refusal, refused_dead, sync,
-    with_labels,
+    Appended, DEAD, RESULTS, append, beside, dead_record, name_beside, refusal, refused_dead, result_record,
+    sync,
 };
-use crate::core::groups::JobGroup;
+use crate::core::groups::{JobGroup, size_of};
 use crate::core::job_clock::JobClock;
 use crate::core::node::NodeCore;
 
@@ -46,6 +46,8 @@ pub(super) struct WorkOrder {
     pub(super) worker: WorkerId,
     /// Results to store, whose jobs are done then.
     pub(super) results: Vec<StoredResult>,
+    /// Otherwise the jobs of these results need not be read again.
+    pub(super) may_have_calls: bool,
     /// Whether it gets more jobs.
     pub(super) wants_more: bool,
     /// An operator has deleted the records before this offset since the worker last got jobs.
@@ -63,6 +65,8 @@ pub(super) struct Worked {
     pub(super) then: Instant,
     /// Everything in the sealed channel is done.
     pub(super) is_finished: bool,
+    /// One of the jobs in `messages` is a stored call.
+    pub(super) has_calls: bool,
     /// The reason why a dead job could not be stored.
     pub(super) unburied: Option<ErrorFrame>,
 }
@@ -84,7 +88,7 @@ impl WorkOrder {
             }
             group.release_due(self.now, node.job_clock().steady());
             find_keys(group, &mut worked.messages).map_err(error_frame)?;
-            self.next_jobs(group, node.job_clock(), &mut worked.messages)?;
+            self.next_jobs(group, node.job_clock(), &mut worked)?;
             group.records().shrink();
         }
         group.save(self.now, node.job_clock().moment()).map_err(error_frame)?;
@@ -108,13 +112,17 @@ impl WorkOrder {
             let mut part = None;
             let mut refused = BTreeMap::new();
             for StoredResult { answer, result, .. } in &self.results {
-                let mut labels = labels(group, result.offset);
-                // A caller that comes back finds the result by this, also after the queue has removed the job.
-                let job =
-                    group.records().read(group.log(), result.offset, &mut part).ok().and_then(Result::ok);
-                labels.extend(job.and_then(call_label));
-                let record = with_labels(result, &labels);
-                if let Appended::Refused(why) = append(results, &record.as_record())? {
+                let job = match self.may_have_calls {
+                    true => {
+                        group.records().read(group.log(), result.offset, &mut part).ok().and_then(Result::ok)
+                    }
+                    false => None,
+                };
+                let record = result_record(group, result, job);
+                // The refusal of an empty result loses nothing.
+                if let Appended::Refused(why) = append(results, &record.as_record())?
+                    && size_of(result) > 0
+                {
                     refused.insert(*answer, format!("{} refuses its result: {why}", results.name()));
                 }
             }
@@ -142,7 +150,7 @@ impl WorkOrder {
         &self,
         group: &JobGroup,
         clock: &JobClock,
-        messages: &mut Vec<u8>,
+        Worked { messages, has_calls, .. }: &mut Worked,
     ) -> Result<(), ErrorFrame> {
         let (mut jobs, mut part, mut postponed) = (VecDeque::new(), None, 0);
         while messages.len() < JOBS_BYTES && postponed < MAX_POSTPONED {
@@ -164,6 +172,7 @@ impl WorkOrder {
                         postponed += 1;
                         continue;
                     }
+                    *has_calls |= record.headers().get(CALL).is_some();
                     let time = record.timestamp;
                     JobMessage::put_job(job, group.excused(job), time, &record.as_ref(), messages);
                     continue;
@@ -195,11 +204,6 @@ impl WorkOrder {
         group.put_back(self.worker, jobs);
         Ok(())
     }
-}
-
-fn call_label(job: &Record) -> Option<(&'static str, String)> {
-    job.headers().call()?;
-    Some((CALL, String::from_utf8_lossy(job.headers().get(CALL)?).into_owned()))
 }
 
 /// Tells readers that no more results will come. Results that can never be sealed stay open, and the jobs are done all the same.

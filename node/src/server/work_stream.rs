@@ -111,6 +111,8 @@ struct Working {
     results: Vec<StoredResult>,
     result_bytes: usize,
     unconfirmed: Unconfirmed,
+    /// It has got a stored call, or has brought a job from an earlier connection.
+    may_have_calls: bool,
     /// The number of its answers; of those that have taken effect durably; and of those that will have when the current job is done.
     answers: u64,
     settled: u64,
@@ -290,6 +292,7 @@ impl WorkStream {
             results: Vec::new(),
             result_bytes: 0,
             unconfirmed: Unconfirmed::default(),
+            may_have_calls: false,
             answers: 0,
             settled: 0,
             settling: None,
@@ -322,7 +325,7 @@ impl WorkStream {
         let State::Working(working) = &mut self.state else { return Ok(Step::Idle) };
         // An operator's act makes the job fail with another error, or else the worker must not get what the job has read.
         working.check_operator()?;
-        let Worked { messages, then, is_finished, unburied } = worked?;
+        let Worked { messages, then, is_finished, has_calls, unburied } = worked?;
         let settled = working.settling.take().unwrap_or(working.settled);
         if now > then.plus(LATE) {
             working.group.begin_leases(working.worker, then, now);
@@ -332,6 +335,7 @@ impl WorkStream {
             working.warn_of_unburied(why, &mut self.flow);
         }
         working.is_finished = is_finished;
+        working.may_have_calls |= has_calls;
         if settled > working.settled {
             working.settled = settled;
             self.flow.push(&JobMessage::Settled(settled));
@@ -503,6 +507,7 @@ impl Working {
                 self.must_save |= self.group.renew(self.worker, number, false, now)
             }
             JobMessage::Working(number, attempt) => {
+                self.may_have_calls = true;
                 if !self.group.working(self.worker, number, attempt, now) {
                     flow.push(&JobMessage::Late(number, 0));
                 }
@@ -546,7 +551,7 @@ impl Working {
     /// Finishes the jobs whose callers have confirmed their results, and has those results stored for which no confirmation comes.
     fn take_receipts(&mut self, flow: &mut MessageFlow, shared: &Shared) {
         let may_wait = !shared.node.is_stopping();
-        while let Some(fate) = self.unconfirmed.take(shared.now, may_wait, &self.waker) {
+        for fate in self.unconfirmed.take(shared.now, may_wait, &self.waker) {
             match fate {
                 Fate::Confirmed(StoredResult { answer, attempt, result }) => {
                     let number = result.offset.0;
@@ -612,6 +617,7 @@ impl Working {
         let order = WorkOrder {
             worker: self.worker,
             results: std::mem::take(&mut self.results),
+            may_have_calls: self.may_have_calls,
             wants_more,
             truncated,
             now: shared.now,

@@ -268,7 +268,7 @@ impl Sender {
     /// # Errors
     /// [`ErrorKind::JobFailed`] if it has failed too often, the channel has refused it, or its result is gone; [`ErrorKind::TimedOut`];
     /// [`ErrorKind::Unreachable`] if the connection was lost and the job is not [stored](Call::in_memory): whether it is done
-    /// is unknown then. A stored job is found again, also after a restart of the node. A result that this does not return is in the
+    /// is unknown then. A stored job is found again, also after a restart of the node. If this does not return its result, that is in the
     /// channel `NAME.results`.
     ///
     /// ```

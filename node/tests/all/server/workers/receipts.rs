@@ -139,3 +139,31 @@ fn the_header_of_a_stored_job_does_not_lead_to_its_result() {
     assert_eq!(answers(&other.say(&mut link, &[])), []);
     assert_eq!(rig.caller_says(&[]).len(), 2);
 }
+
+/// NC-WRK-056
+#[test]
+fn a_result_of_another_call_at_that_offset_is_not_the_answer() {
+    let mut rig = Rig::new();
+    for call in ["", "00000000000002b-0"] {
+        append(&rig.node.log("jobs.results"), NewRecord::new("theirs").header("job", "0").header(CALL, call));
+    }
+    rig.node.commit();
+    let past_the_jobs = CursorSet { key: key(), start: Start::Latest, make: false };
+    rig.working.peer.request(Request::CursorSet(past_the_jobs)).unwrap();
+    rig.working.pump();
+    rig.connect_caller_again();
+    let told = rig.caller_says(&[again(0)]);
+    assert!(told[0].1.contains("has no stored result"), "{told:?}");
+}
+
+/// NC-WRK-120
+#[test]
+fn a_confirmed_job_is_finished_while_an_earlier_result_waits() {
+    let mut rig = Rig::new();
+    rig.worker_says(&[result(0)]);
+    rig.worker_says(&[result(1)]);
+    rig.caller_says(&[JobMessage::Taken(1)]);
+    assert_eq!(rig.worker_says(&[]), []);
+    let listed = rig.node.core.list_groups(&Cursors { channel: None, after: None }).unwrap();
+    assert_eq!(listed.groups[0].done, 1);
+}
