@@ -225,8 +225,16 @@ impl Ledger {
                     .and_then(Role::flow)
                     .map_or(opened, |flow| self.readers[&flow].committed.min(opened));
                 let is_behind = logs().any(|log| log.rolled_back >= Some(before_recovery(committed)));
+                // A pattern's commit since the roll-back may have covered only other channels.
+                let has_lost_record = role.and_then(Role::flow).is_some_and(|flow| {
+                    let reader = &self.readers[&flow];
+                    let kept = reader.arrivals.keys().filter(|place| !reader.discarded.contains(place));
+                    let mut lost =
+                        kept.map(|place| &self.places[*place]).filter(|place| place.lost.is_some());
+                    lost.any(|place| self.logs_of(who, error).any(|(log, _)| log == place.log))
+                });
                 first_excuse([
-                    ("excuse: a roll-back behind a position", is_behind),
+                    ("excuse: a roll-back behind a position", is_behind || has_lost_record),
                     (deleted.0, is_operator && was_deleted),
                     restored,
                 ])
