@@ -8,8 +8,6 @@ use std::time::Duration;
 use netchan::ChannelPositions;
 use tokio::time::Instant;
 
-use super::pipe::Flow;
-
 /// The position to commit, and when.
 #[derive(Clone, Debug)]
 pub(super) struct CommitSchedule {
@@ -17,10 +15,6 @@ pub(super) struct CommitSchedule {
     due: Instant,
     /// After the last record of each channel that was written.
     written: ChannelPositions,
-    /// The reader of a pipe has the records before these. They are committed if it ends before it has read the rest.
-    read: ChannelPositions,
-    /// The positions that become `read` when the reader has so many bytes. One sample is enough, and a list could grow with each write.
-    sample: Option<(u64, ChannelPositions)>,
     committed: ChannelPositions,
     /// `written` has changed since [`is_due`](Self::is_due) was last called.
     is_fresh: bool,
@@ -30,32 +24,14 @@ impl CommitSchedule {
     /// Commits at most once per `every`.
     pub(super) fn new(every: Duration) -> CommitSchedule {
         let due = Instant::now() + every;
-        let (written, read, committed) = Default::default();
-        CommitSchedule { every, due, written, read, sample: None, committed, is_fresh: false }
+        let (written, committed) = Default::default();
+        CommitSchedule { every, due, written, committed, is_fresh: false }
     }
 
     /// All records before these positions were written.
     pub(super) fn set_written(&mut self, positions: ChannelPositions) {
         self.is_fresh |= self.written != positions;
         self.written = positions;
-    }
-
-    /// Notes how far the reader is, right after [`set_written`](Self::set_written).
-    pub(super) fn see_reader(&mut self, flow: Flow) {
-        self.pass_sample(flow);
-        self.sample.get_or_insert_with(|| (flow.written, self.written.clone()));
-    }
-
-    /// Takes back the records that a reader which has ended may not have read.
-    pub(super) fn forget_unread(&mut self, flow: Flow) {
-        self.pass_sample(flow);
-        self.written.clone_from(&self.read);
-    }
-
-    fn pass_sample(&mut self, flow: Flow) {
-        if let Some((_, positions)) = self.sample.take_if(|(bytes, _)| *bytes <= flow.read) {
-            self.read = positions;
-        }
     }
 
     /// When to commit again although nothing new was written: that finds out whether the cursor is still this receiver's.
@@ -76,8 +52,6 @@ impl CommitSchedule {
     /// Starts a commit, for which the reader must have all that was written. Returns the positions, also if they are committed already.
     pub(super) fn begin(&mut self) -> Option<ChannelPositions> {
         self.is_fresh = false;
-        self.read.clone_from(&self.written);
-        self.sample = None;
         // With an interval of 0 each write is committed; while there is none, once a second is enough.
         self.due = Instant::now() + if self.every.is_zero() { Duration::from_secs(1) } else { self.every };
         (self.written != ChannelPositions::default()).then(|| self.written.clone())

@@ -256,9 +256,29 @@ impl Exporter {
         if let Sink::Stream(stream) = &mut self.output { stream.wait_until_read() } else { Ok(()) }
     }
 
-    /// Returns how far the reader is, if the output is a stream.
-    pub(super) fn flow(&self) -> Option<Flow> {
-        if let Sink::Stream(stream) = &self.output { Some(stream.flow()) } else { None }
+    /// Returns true if the output is a pipe, and its records count only when they are read.
+    pub(super) fn awaits_reader(&self) -> bool {
+        matches!(&self.output, Sink::Stream(stream) if stream.has_awaited_reader())
+    }
+
+    /// Returns how far the reader of a stream is.
+    pub(super) fn flow(&self) -> Flow {
+        if let Sink::Stream(stream) = &self.output { stream.flow() } else { Flow::default() }
+    }
+
+    /// The number of bytes of a stream up to the end of the record that was pushed last, if that is complete.
+    #[inline]
+    pub(super) fn end_of_last(&self) -> Option<u64> {
+        if let Sink::Stream(stream) = &self.output { stream.end_of_last() } else { None }
+    }
+
+    /// Has [`close`](Self::close) save the positions up to which the reader of a pipe has come.
+    pub(super) fn set_read(&mut self, positions: &ChannelPositions) {
+        if let Some(last) = self.unsaved.as_ref().or(self.saved.as_ref())
+            && last.positions != *positions
+        {
+            self.unsaved = Some(Saved { positions: positions.clone(), unterminated: false, ..last.clone() });
+        }
     }
 
     /// Like [`write`](Self::write), but it waits for the reader of a pipe only if a position file is saved next.

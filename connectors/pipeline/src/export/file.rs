@@ -138,11 +138,11 @@ impl OutputFile {
         self.length > 0 && self.path.as_ref().is_some_and(|path| is_cut_off(path, delimiter))
     }
 
-    /// Writes all bytes. Blocks while the reader is slow.
+    /// Writes all bytes, and leaves those in `bytes` that a pipe has not taken. Blocks while the reader is slow.
     ///
     /// # Errors
     /// They cannot be written.
-    pub(crate) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_all(&mut self, bytes: &mut &[u8]) -> io::Result<()> {
         self.is_synced = false;
         if self.path.is_none() {
             return write_all(&self.file, bytes);
@@ -215,7 +215,7 @@ impl Syncs {
 ///
 /// # Errors
 /// They cannot be written.
-pub(crate) fn append(file: &File, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn append(file: &File, bytes: &mut &[u8]) -> io::Result<()> {
     let before = file.metadata()?;
     let written = write_all(file, bytes);
     if written.is_err() && before.is_file() {
@@ -281,11 +281,11 @@ fn metadata(file: &File) -> Result<Metadata> {
 }
 
 /// Writes all bytes, and waits for space in a pipe that its reader has made non-blocking.
-fn write_all(file: &File, mut bytes: &[u8]) -> io::Result<()> {
+fn write_all(file: &File, bytes: &mut &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match retry_on_intr(|| write(file, bytes)) {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
-            Ok(written) => bytes = &bytes[written..],
+            Ok(written) => *bytes = &bytes[written..],
             Err(Errno::AGAIN) => _ = retry_on_intr(|| poll(&mut [PollFd::new(file, PollFlags::OUT)], None))?,
             Err(error) => return Err(error.into()),
         }
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(open(&path, None).unwrap().length, 10);
         let mut file = open(&path, Some(Some(4))).unwrap();
         assert_eq!(file.length, 4);
-        file.write_all(b"x").unwrap();
+        file.write_all(&mut &b"x"[..]).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"0123x");
         assert!(open(&path, Some(Some(6))).is_err(), "shorter than the position says");
         assert!(open(&path, Some(None)).is_err(), "saved without an output file");
@@ -362,11 +362,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, old) = (dir.path().join("out"), dir.path().join("out.1"));
         let mut file = open(&path, None).unwrap();
-        file.write_all(b"one\n").unwrap();
+        file.write_all(&mut &b"one\n"[..]).unwrap();
         fs::rename(&path, &old).unwrap();
-        file.write_all(b"two\n").unwrap();
+        file.write_all(&mut &b"two\n"[..]).unwrap();
         file.reopen().unwrap();
-        file.write_all(b"three\n").unwrap();
+        file.write_all(&mut &b"three\n"[..]).unwrap();
         assert_eq!(fs::read(&old).unwrap(), b"one\ntwo\n");
         assert_eq!(fs::read(&path).unwrap(), b"three\n");
         assert!(!file.see_changes(&Events::default()).unwrap());
@@ -376,7 +376,7 @@ mod tests {
         );
         fs::remove_file(&path).unwrap();
         assert!(file.see_changes(&Events::default()).unwrap());
-        file.write_all(b"four\n").unwrap();
+        file.write_all(&mut &b"four\n"[..]).unwrap();
         file.sync().unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"four\n");
     }

@@ -34,6 +34,7 @@ mod commit_schedule;
 mod event;
 mod exporter;
 mod file;
+mod in_pipe;
 mod length;
 mod options;
 mod pipe;

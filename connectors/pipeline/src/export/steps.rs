@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::commit_schedule::CommitSchedule;
 use super::exporter::Exporter;
+use super::in_pipe::InPipe;
 use crate::error::Result;
 use crate::selection::Selection;
 use crate::source::{Next, Source};
@@ -80,6 +81,8 @@ pub struct Export<'a> {
     exporter: &'a mut Exporter,
     source: &'a mut Source,
     cursor: Option<CommitSchedule>,
+    /// Set if the output is a pipe, and the next run continues after what its reader has read.
+    in_pipe: Option<InPipe>,
     /// The first record of the last batch that is not taken yet.
     unfinished: Option<Offset>,
     /// The position of the first held record of each log.
@@ -102,9 +105,12 @@ impl<'a> Export<'a> {
         source: &'a mut Source,
         commit_every: Option<Duration>,
     ) -> Export<'a> {
+        let saved = exporter.saved_positions().unwrap_or_default();
+        let in_pipe = exporter.awaits_reader().then(|| InPipe::new(saved));
         Export {
             exporter,
             source,
+            in_pipe,
             cursor: commit_every.map(CommitSchedule::new),
             unfinished: None,
             held: BTreeMap::new(),
@@ -209,6 +215,11 @@ impl<'a> Export<'a> {
         if !mem::replace(&mut self.has_begun, true) {
             self.save_start(batch.first().offset)?;
         }
+        if let Some(in_pipe) = &mut self.in_pipe {
+            let first = batch.first();
+            let position = self.source.position_after(first.offset);
+            in_pipe.begin_batch(first.holder().cloned(), batch.channel().clone(), position);
+        }
         let mut step = None;
         for record in batch {
             if !self.exporter.has_room_for_borrowed(&record) {
@@ -220,7 +231,14 @@ impl<'a> Export<'a> {
                 self.unfinished = None;
             }
             match chooser.choose(self.source, &record) {
-                Choice::Write => self.exporter.push_borrowed(self.source, &record)?,
+                Choice::Write => {
+                    self.exporter.push_borrowed(self.source, &record)?;
+                    if let Some(in_pipe) = &mut self.in_pipe
+                        && let Some(end) = self.exporter.end_of_last()
+                    {
+                        in_pipe.push(end, record.offset);
+                    }
+                }
                 Choice::Skip => {}
                 Choice::Hold => {
                     let start =
@@ -263,7 +281,11 @@ impl<'a> Export<'a> {
     /// As for [`step`](Self::step).
     pub fn write(&mut self) -> Result<()> {
         self.write_ahead()?;
-        self.exporter.wait_until_read()
+        self.exporter.wait_until_read()?;
+        if let Some(in_pipe) = &mut self.in_pipe {
+            in_pipe.pass(self.exporter.flow().read);
+        }
+        Ok(())
     }
 
     /// Leaves the records unread in a pipe if only a commit needs them read. A wait after each write would slow a backlog down.
@@ -285,9 +307,11 @@ impl<'a> Export<'a> {
         exporter.save(positions)?;
         if let Some(cursor) = &mut self.cursor {
             cursor.set_written(positions());
-            if let Some(flow) = exporter.flow() {
-                cursor.see_reader(flow);
-            }
+        }
+        if let Some(in_pipe) = &mut self.in_pipe {
+            let flow = exporter.flow();
+            in_pipe.set_written(flow.written, positions());
+            in_pipe.pass(flow.read);
         }
         Ok(())
     }
@@ -361,6 +385,7 @@ impl<'a> Export<'a> {
             ErrorKind::BeyondEnd => cursor.set_committed(ChannelPositions::default()),
             ErrorKind::CursorMoved => {
                 cursor.reset();
+                self.in_pipe.iter_mut().for_each(|in_pipe| *in_pipe = InPipe::default());
                 self.is_moved = true;
                 return Err(error);
             }
@@ -399,17 +424,29 @@ impl<'a> Export<'a> {
         self.cursor = None;
     }
 
+    /// Has the position and the cursor end after the last record that the reader of a pipe has read.
+    fn end_at_reader(&mut self) {
+        let Some(in_pipe) = &mut self.in_pipe else { return };
+        // If the reader is gone, the flow still shows how far it has come.
+        let _ = self.exporter.wait_until_read();
+        let flow = self.exporter.flow();
+        if flow.written == 0 {
+            return;
+        }
+        let read = in_pipe.pass(flow.read);
+        self.exporter.set_read(read);
+        if let Some(cursor) = &mut self.cursor {
+            cursor.set_written(read.clone());
+        }
+    }
+
     /// Closes the output, and returns the last commit. It writes no records, so that it can follow a failed write too.
     ///
     /// # Errors
     /// The position cannot be saved: the next run receives the last records again.
     pub fn finish(&mut self) -> Result<impl Future<Output = Result<(), netchan::Error>>> {
+        self.end_at_reader();
         self.exporter.close()?;
-        if let Some(cursor) = &mut self.cursor
-            && self.exporter.wait_until_read().is_err()
-        {
-            cursor.forget_unread(self.exporter.flow().unwrap_or_default());
-        }
         let positions = self.cursor.as_ref().and_then(CommitSchedule::uncommitted);
         if positions.is_some() {
             self.exporter.sync()?;

@@ -81,6 +81,18 @@ impl OutputStream {
         );
     }
 
+    /// The number of bytes of this run up to the end of the record that was pushed last. `None` if its delimiter is still to come.
+    #[inline]
+    pub(super) fn end_of_last(&self) -> Option<u64> {
+        let late_ending = if self.written_unterminated { self.encoder.ending().len() } else { 0 };
+        (!self.unterminated).then_some(self.flow.written + (late_ending + self.buffer.len()) as u64)
+    }
+
+    /// Returns true if it writes to a pipe, and waits for its reader.
+    pub(super) fn has_awaited_reader(&self) -> bool {
+        self.awaits_reader && matches!(self.file.as_pipe(), Ok(Some(_)))
+    }
+
     /// Whether there is anything to [`write`](Self::write).
     pub(crate) fn is_buffered(&self) -> bool {
         self.is_buffered
@@ -110,10 +122,11 @@ impl OutputStream {
         if self.written_unterminated {
             self.buffer.splice(..0, self.encoder.ending().iter().copied());
         }
-        let written = self.file.write_all(&self.buffer);
+        let mut rest = &self.buffer[..];
+        let written = self.file.write_all(&mut rest);
+        self.flow.written += (self.buffer.len() - rest.len()) as u64;
         self.has_failed |= written.is_err();
         written.map_err(write_error)?;
-        self.flow.written += self.buffer.len() as u64;
         self.written_unterminated = self.unterminated;
         self.buffer.clear();
         // Give back the memory of a single huge record.

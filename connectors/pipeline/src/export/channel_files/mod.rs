@@ -224,7 +224,7 @@ impl ChannelFiles {
                 state.buffer.splice(..0, self.encoder.ending().iter().copied());
             }
             state.is_unsynced = true;
-            append(file, &state.buffer)
+            append(file, &mut &state.buffer[..])
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
             let bytes = length_of(file, path)?;
             state.length =
