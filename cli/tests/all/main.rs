@@ -6,6 +6,7 @@ mod commands;
 mod damage;
 mod end_to_end;
 mod incomplete;
+mod losses;
 mod no_data_directory;
 mod output_file;
 mod program;

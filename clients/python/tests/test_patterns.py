@@ -1,5 +1,6 @@
 import re
 import struct
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -108,6 +109,22 @@ def test_the_unread_records_of_deleted_channels_are_gaps_until_a_commit(api, nod
     count, gaps, start = run(start)
     assert (count, gaps) == expected
     assert run(start)[:2] == (0, [])
+
+
+# NC-REM-022
+@pytest.mark.parametrize("cursor", [None, "c"])
+def test_a_start_at_a_time_gets_the_gaps_of_the_channels_deleted_since(api, node, target, cursor):
+    def gaps(start):
+        with api.Receiver(f"{target}/*", start=start, cursor=cursor, follow=False) as receiver:
+            return records_and_gaps(receiver)[1]
+
+    fill(f"{target}/idle", numbers(1))
+    since = datetime.now(UTC)
+    fill(f"{target}/brief", numbers(2))
+    node.command("rm", f"{target}/*", "--yes")
+    assert gaps(since) == [("brief", 0, 2)]
+    if not cursor:
+        assert sorted(gaps(timedelta(hours=1))) == [("brief", 0, 2), ("idle", 0, 1)]
 
 
 def test_positions_without_a_place_get_the_gaps_of_their_own_logs(api, node, target):

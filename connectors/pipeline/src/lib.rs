@@ -14,6 +14,7 @@ pub mod sqlite;
 
 mod by;
 mod error;
+mod late_gaps;
 mod maps;
 mod selection;
 mod source;
@@ -21,7 +22,7 @@ mod source;
 pub use self::by::By;
 pub use self::error::Error;
 pub use self::selection::Selection;
-pub use self::source::{Next, Source, trail};
+pub use self::source::{Next, Source, nothing_read_since, trail};
 
 #[cfg(test)]
 mod tests;

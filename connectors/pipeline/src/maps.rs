@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{Error, ErrorKind, GapReason, Keys, Node, Offset, parse_pattern, unless_silent};
+use netchan::{Error, Keys, Node, Offset, unless_silent};
 use tokio::time::sleep;
 
 use crate::selection::Selection;
@@ -15,14 +15,7 @@ impl Selection {
     /// If `gap` is known to be the cleaning of a map, returns an end before which all its keys come again.
     #[doc(hidden)]
     pub async fn end_of_pass(&self, node: &Node, gap: &Error) -> Option<Offset> {
-        let is_removal = matches!(gap.kind(), ErrorKind::Gap { why: GapReason::Retention, .. });
-        // A request would go to another node than the receiver's.
-        if !is_removal || self.is_of_all || self.connects_itself() {
-            return None;
-        }
-        let (remote, _) = parse_pattern(&self.target).ok()?;
-        let place = remote.map_or(".".to_owned(), |remote| remote.to_string());
-        let target = format!("{place}/{}", gap.channel()?);
+        let target = self.target_of_removal(gap)?;
         for _ in 0..ATTEMPTS {
             match unless_silent(None, end_of_map(node, &target, gap)).await? {
                 Err(error) if error.is_retryable() => sleep(PAUSE).await,

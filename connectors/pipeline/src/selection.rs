@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan::{
-    ByteStream, ChannelPositions, CursorName, Error, Filter, Lookup, Node, Pattern, PatternBuilder,
-    PatternReceiver, Receiver, Start, Timestamp, Tokio,
+    ByteStream, ChannelPositions, CursorName, Error, ErrorKind, Filter, GapReason, Lookup, Node, Pattern,
+    PatternBuilder, PatternReceiver, Receiver, Start, Timestamp, Tokio, parse_pattern,
 };
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
@@ -94,11 +94,20 @@ impl Selection {
         self.is_of_all || Pattern::is_meant(&self.target)
     }
 
-    pub(crate) async fn open_channel(&self, node: &Node, saved: Option<Start>) -> Result<Receiver, Error> {
+    /// `absent_at` is the place in the list of deletions at which an earlier run has found no channel.
+    pub(crate) async fn open_channel(
+        &self,
+        node: &Node,
+        saved: Option<Start>,
+        absent_at: Option<u64>,
+    ) -> Result<Receiver, Error> {
         let mut builder =
             node.receiver(&self.target).follow(self.follows).wait(self.waits.unwrap_or(self.follows));
         if let Some(start) = saved.or(self.start) {
             builder = builder.from(start);
+        }
+        if let Some(place) = absent_at {
+            builder = builder.absent_at(place);
         }
         if let Some(until) = self.until {
             builder = builder.until(until);
@@ -120,6 +129,18 @@ impl Selection {
 
     pub(crate) fn connects_itself(&self) -> bool {
         self.connect.is_some()
+    }
+
+    /// The target for requests about the channel of a gap, if its records were removed and not damaged.
+    pub(crate) fn target_of_removal(&self, gap: &Error) -> Option<String> {
+        let is_removal = matches!(gap.kind(), ErrorKind::Gap { why: GapReason::Retention, .. });
+        // A request would go to another node than the receiver's.
+        if !is_removal || self.is_of_all || self.connects_itself() {
+            return None;
+        }
+        let (remote, _) = parse_pattern(&self.target).ok()?;
+        let place = remote.map_or(".".to_owned(), |remote| remote.to_string());
+        Some(format!("{place}/{}", gap.channel()?))
     }
 
     pub(crate) async fn open_lookup(&self, node: &Node, give_up_after: Duration) -> Result<Lookup, Error> {

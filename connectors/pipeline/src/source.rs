@@ -6,14 +6,27 @@ use std::time::Duration;
 
 use netchan::{
     ChannelName, ChannelPositions, Content, Epoch, Error, ErrorKind, Event, Holder, LogId, Node, Offset,
-    PatternReceiver, Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio, lane,
+    PatternReceiver, Position, Received, Receiver, Record, RecordBatch, Start, Target, Timestamp, Tokio,
+    lane,
 };
+use netchan_formats::time;
+use netchan_proto::NodeId;
+use netchan_proto::wire::Deletions;
 
 use crate::selection::Selection;
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
     Position { log: LogId::NONE, epoch: Epoch(0), offset: Offset::ZERO };
+
+/// The positions of a run that began at this time, and has found no node or no channel. The next run is told what is gone since.
+#[doc(hidden)]
+#[must_use]
+pub fn nothing_read_since(time: Timestamp) -> ChannelPositions {
+    let mut positions = ChannelPositions::default();
+    positions.set_place(NodeId::NONE, Some(Deletions::place_at(time)));
+    positions
+}
 
 /// The time between two moves of a trailing cursor.
 pub(crate) const TRAIL_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,6 +64,8 @@ enum Kind {
         target: Target,
         /// The node said that there is no such channel.
         is_absent: bool,
+        /// The place in the list of deletions at which the first run began. It is saved until there is a position.
+        place: u64,
     },
     /// `channel` and `holder` are those of the last record.
     Pattern { receiver: PatternReceiver<Tokio>, channel: Option<ChannelName>, holder: Option<Holder> },
@@ -71,10 +86,13 @@ impl Source {
         }
         let has_trailing_cursor = selection.trailing_cursor.is_some();
         let target: Target = selection.target.parse()?;
-        let saved = saved.and_then(|saved| saved.get(&target.name));
-        let start = saved.map(|at| if at == BEFORE_FIRST { Start::ZERO } else { Start::Resume(at) });
-        let receiver = selection.open_channel(node, start).await?;
-        Ok(Source { kind: Kind::Channel { receiver, target, is_absent: false }, has_trailing_cursor })
+        let saved = saved.unwrap_or_default();
+        let absent_at = saved.places().find(|(node, _)| *node == NodeId::NONE).map(|(_, place)| place);
+        let position = saved.get(&target.name).or(absent_at.map(|_| BEFORE_FIRST));
+        let start = position.map(|at| if at == BEFORE_FIRST { Start::ZERO } else { Start::Resume(at) });
+        let place = absent_at.unwrap_or_else(|| Deletions::place_at(time::now()));
+        let receiver = selection.open_channel(node, start, absent_at).await?;
+        Ok(Source { kind: Kind::Channel { receiver, target, is_absent: false, place }, has_trailing_cursor })
     }
 
     /// Opens a receiver by pattern, also for a plain name. That one goes on when its channel is created again.
@@ -282,9 +300,15 @@ impl Source {
     /// The positions after the last records, in all channels.
     pub fn positions(&self) -> ChannelPositions {
         match &self.kind {
-            Kind::Channel { receiver, target, is_absent } => {
-                let position = receiver.position().or(is_absent.then_some(BEFORE_FIRST));
-                position.map(|position| (target.name.clone(), position)).into_iter().collect()
+            Kind::Channel { receiver, target, is_absent, place } => {
+                let mut positions = ChannelPositions::default();
+                if let Some(position) = receiver.position() {
+                    positions.set(target.name.clone(), position);
+                } else if *is_absent {
+                    positions.set(target.name.clone(), BEFORE_FIRST);
+                    positions.set_place(NodeId::NONE, Some(*place));
+                }
+                positions
             }
             Kind::Pattern { receiver, .. } => receiver.positions(),
         }

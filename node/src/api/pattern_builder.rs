@@ -38,8 +38,8 @@ use crate::{error::ErrorKind, event::Event};
 ///
 /// With a [`cursor`](Self::cursor), or with [`resume`](Self::resume), that includes the channels that were deleted while the
 /// program was away, even those that it has never seen. The error comes again in the next run unless a commit or the saved
-/// positions follow it. Any commit counts for all deletions before it. A receiver that does not [follow](Self::follow)
-/// ends with [`ErrorKind::NoChannel`] if the last channel was deleted; commit or save then too.
+/// positions follow it. Any commit counts for all deletions before it. A first run that begins at a time is told of the deleted
+/// channels that had records from then on.
 ///
 /// If the node cannot tell where a deleted channel has ended, `recv` returns [`ErrorKind::Deleted`] in place of the gap. A node remembers
 /// its last 16,384 deletions. If the receiver lacks earlier ones, `recv` returns [`ErrorKind::MissedDeletions`] once. Receiving
@@ -123,7 +123,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
 
     /// Whether to wait for new records and new channels (the default). Otherwise the receiver ends after the
     /// records that exist when it first connects, and fails with [`ErrorKind::NoChannel`] if no channel
-    /// matches.
+    /// matches. With a cursor or saved positions, it is no error that all channels of a wildcard are deleted.
     pub fn follow(self, follow: bool) -> PatternBuilder<Rt> {
         self.set(|options| options.follow = follow)
     }

@@ -53,6 +53,14 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         self.set(|options| options.start = start)
     }
 
+    /// Continues a run that has found no channel at this place in the list of deletions. If the channel was deleted with records since,
+    /// the receiver is refused like one with a position in that log.
+    #[doc(hidden)]
+    pub fn absent_at(mut self, place: u64) -> ReceiverBuilder<Rt> {
+        self.0.absent_at = Some(place);
+        self
+    }
+
     /// Fixes how many bytes the sender may send ahead of this receiver. By default that begins at 1 MiB, and grows up to the
     /// node's [limit](crate::NodeBuilder::max_window) while the receiver keeps up over a long round trip.
     pub fn window(self, bytes: u64) -> ReceiverBuilder<Rt> {
@@ -202,7 +210,7 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
-        let Source { trails, has_start, .. } = self.0;
+        let Source { trails, has_start, absent_at, .. } = self.0;
         let (mut options, destination) = self.0.resolve()?;
         let trailing = options.cursor.take_if(|_| trails);
         if options.cursor.is_some() && !has_start {
@@ -228,8 +236,9 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         };
         let route = destination.route(Wish::Receive(wanted)).await?;
         let connector = route.connector()?;
-        let core =
-            ReceiverCore::keeping_to(route.chosen, events, &runtime.node(), options).trailing(trailing);
+        let core = ReceiverCore::keeping_to(route.chosen, events, &runtime.node(), options)
+            .trailing(trailing)
+            .after_deletions(absent_at);
         let receiver = Receiver::settled(runtime, core, connector).await;
         match receiver.unreported_failure() {
             Some(error) if error.kind() == ErrorKind::Content => Err(error),

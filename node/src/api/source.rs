@@ -23,6 +23,8 @@ pub(crate) struct Source<Rt: Runtime, O> {
     pub(crate) trails: bool,
     /// The program has chosen the start in the options. Otherwise that depends on the cursor.
     pub(crate) has_start: bool,
+    /// The place in the list of deletions at which an earlier run has found no channel.
+    pub(crate) absent_at: Option<u64>,
 }
 
 impl<Rt: Runtime, O> Source<Rt, O> {
@@ -32,7 +34,15 @@ impl<Rt: Runtime, O> Source<Rt, O> {
         text: &str,
         what: Result<(Option<Remote>, O), Error>,
     ) -> Source<Rt, O> {
-        Source { runtime, text: text.into(), what, streams: None, trails: false, has_start: false }
+        Source {
+            runtime,
+            text: text.into(),
+            what,
+            streams: None,
+            trails: false,
+            has_start: false,
+            absent_at: None,
+        }
     }
 
     pub(crate) fn set(self, set: impl FnOnce(&mut O)) -> Source<Rt, O> {

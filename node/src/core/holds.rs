@@ -1,4 +1,4 @@
-//! Lists the cursors that pattern cursors stand in for (NC-REM-021).
+//! Lists the cursors that pattern cursors stand in for (NC-REM-021, NC-REM-024).
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,8 @@ use crate::error::Error;
 
 /// CURSORS with this name asks for them. Older nodes answer that it has no cursors.
 pub(crate) const CHANNEL: &str = "netchan.holds";
+/// The same for the cursors that have yet to be told of a deleted channel.
+pub(crate) const UNTOLD: &str = "netchan.untold";
 
 /// The first `limit` cursors after `after` that a pattern cursor is going to create in a visible channel. Blocks.
 pub(crate) fn awaited_cursors(
@@ -33,14 +35,22 @@ pub(crate) fn awaited_cursors(
         names.into_iter().map(|cursor| CursorKey { channel: log.name.clone(), cursor: cursor.clone() })
     });
     let awaited = keys.filter(|key| Some(key) > after && cursors.get(key).is_none());
-    let never = Timestamp(0);
-    let describe = |key| CursorInfo {
-        key,
-        generation: 0,
-        taken: 0,
-        created: never,
-        moved: never,
-        position: Positions::default(),
-    };
     Ok(awaited.take(limit).map(describe).collect())
+}
+
+/// The first `limit` cursors after `after` that have yet to be told of the unread records of a visible, deleted channel.
+pub(crate) fn untold_cursors(
+    node: &NodeCore,
+    after: Option<&CursorKey>,
+    limit: usize,
+    is_visible: impl Fn(&ChannelName) -> bool,
+) -> Vec<CursorInfo> {
+    let untold = node.store().map(|store| store.cursors().untold()).unwrap_or_default();
+    let later = untold.into_iter().filter(|key| Some(key) > after && is_visible(&key.channel));
+    later.take(limit).map(describe).collect()
+}
+
+fn describe(key: CursorKey) -> CursorInfo {
+    let never = Timestamp(0);
+    CursorInfo { key, generation: 0, taken: 0, created: never, moved: never, position: Positions::default() }
 }

@@ -53,6 +53,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let entries = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
         // Collectors take a log that the notice lacks for deleted, so even a channel outside of the pattern must be readable.
         let logs = entries.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // After the list, so that no channel is deleted between the two.
+        self.check_deletions(pattern, cursors).await?;
         cursors_now.check(&logs, pattern, cursors)?;
 
         let seeds = self.named_seeds().await?;

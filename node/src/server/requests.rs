@@ -175,9 +175,14 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
             }
             Reply::Deletions(store()?.deletions(&asked, reads))
         }
-        Request::Cursors(Cursors { channel: Some(name), after }) if name.as_str() == holds::CHANNEL => {
+        Request::Cursors(Cursors { channel: Some(name), after })
+            if [holds::CHANNEL, holds::UNTOLD].contains(&name.as_str()) =>
+        {
             store()?;
-            let mut cursors = holds::awaited_cursors(node, after.as_ref(), MAX_CURSORS + 1, reads)?;
+            let mut cursors = match name.as_str() {
+                holds::UNTOLD => holds::untold_cursors(node, after.as_ref(), MAX_CURSORS + 1, reads),
+                _ => holds::awaited_cursors(node, after.as_ref(), MAX_CURSORS + 1, reads)?,
+            };
             let more = cursors.len() > MAX_CURSORS;
             cursors.truncate(MAX_CURSORS);
             Reply::Cursors(CursorsReply { more, cursors })

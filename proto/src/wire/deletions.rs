@@ -9,7 +9,7 @@ use super::watch::Watch;
 use crate::cursor::CursorName;
 use crate::limits::MAX_LIST;
 use crate::pattern::Pattern;
-use crate::types::{ChannelName, LogId, Offset};
+use crate::types::{ChannelName, LogId, Offset, Timestamp};
 
 /// The change that PATTERN_CURSOR makes to the pattern cursor's place in the list of deletions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +99,17 @@ impl Deletions {
     /// The place before all deletions.
     pub const BEGINNING: u64 = 1;
 
+    /// In place of a cursor's name, this asks for the time of each log's last record (NC-REM-022).
+    #[doc(hidden)]
+    pub const LAST_TIME: &str = "netchan.last-time";
+
+    /// The place before the deletions from this time on (NC-REM-013).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn place_at(time: Timestamp) -> u64 {
+        u64::try_from(time.0 / 1_000 - 1).unwrap_or(0).max(Deletions::BEGINNING)
+    }
+
     /// A request with these fields.
     #[must_use]
     pub fn new(pattern: Pattern, cursor: Option<CursorName>, after: Option<u64>) -> Deletions {
@@ -148,6 +159,13 @@ impl Deletion {
     #[must_use]
     pub fn new(number: u64, name: ChannelName, log: LogId) -> Deletion {
         Deletion { number, name, log, first: Offset::ZERO, end: None, cursor: None }
+    }
+
+    /// Returns true if the log may have had a record at `offset` or later.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_reach(&self, offset: Offset) -> bool {
+        self.end.is_none_or(|end| offset < end)
     }
 
     fn parse(input: &[u8]) -> Parsed<'_, Deletion> {

@@ -22,7 +22,7 @@ pub const NOT_DRAWN: &[NotDrawn] = &[
     NotDrawn {
         what: "HTTP, connectors, Python and the program",
         why: "They need a real runtime. The crossing test combines the program with HTTP, and the others have tests of their own.",
-        options: &[],
+        options: &[("ReceiverBuilder", &["absent_at"])],
     },
     NotDrawn {
         what: "TLS",

@@ -1,7 +1,7 @@
 //! Pattern cursors: a cursor's name with a pattern, for which matching channels count as unread until they have that cursor
 //! (spec/32-removal.md). So the creation of a channel writes nothing, and no reader can come too late.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netchan_proto::wire::{CursorKey, DeletionsPlace, PatternCursor};
@@ -58,6 +58,12 @@ impl Cursors {
         self.state.read(|values| {
             values.patterns(PREFIX).filter(|it| it.holds).map(|it| (it.cursor, it.pattern)).collect()
         })
+    }
+
+    /// The deleted channels with unread records that a pattern cursor has yet to be told of, each with the name of that cursor.
+    #[must_use]
+    pub fn untold(&self) -> BTreeSet<CursorKey> {
+        self.state.read(|values| values.untold_deletions())
     }
 
     /// Ends the holds of the pattern cursors that have been silent for too long.

@@ -43,6 +43,11 @@ impl Log {
 }
 
 impl LogCore {
+    /// The time of the last record that was written.
+    pub(crate) fn written_time(&self) -> Timestamp {
+        locked(&self.state).written_time
+    }
+
     /// Bytes of all segments, of the newest up to its visible end. May read the lengths of closed ones.
     pub(crate) fn bytes(&self) -> u64 {
         self.segment_lengths().sum()

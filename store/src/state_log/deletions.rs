@@ -1,12 +1,14 @@
 //! The list of the last deleted logs, from which a receiver learns what it has not read (spec/32-removal.md).
 
+use std::collections::BTreeSet;
+
 use netchan_proto::limits::{MAX_DELETIONS_BYTES, MAX_LIST, WATCH_NAMES};
-use netchan_proto::wire::{Deletion, Deletions, DeletionsReply};
-use netchan_proto::{ChannelName, CursorName, LogId, Offset, Position, Timestamp};
+use netchan_proto::wire::{CursorKey, Deletion, Deletions, DeletionsReply};
+use netchan_proto::{ChannelName, CursorName, Epoch, LogId, Offset, Position, Timestamp};
 
 use super::{Change, StateLog, Values};
 use crate::StoreError;
-use crate::cursor_entry::{decode_cursor, prefix_of};
+use crate::cursor_entry::{self, decode_cursor, prefix_of};
 use crate::pattern_entry::{self, StoredPattern};
 use crate::table_sizes::table_sizes;
 
@@ -113,6 +115,42 @@ impl Values<'_> {
         Some(changes)
     }
 
+    /// The deleted channels whose unread records a pattern cursor that holds has not passed, each with the name of that cursor.
+    pub(crate) fn untold_deletions(&self) -> BTreeSet<CursorKey> {
+        let mut untold = BTreeSet::new();
+        for stored in self.patterns(pattern_entry::PREFIX).filter(|stored| stored.holds) {
+            let Some(from) = stored.place.map(key_of) else { continue };
+            let matcher = stored.pattern.matcher();
+            for (key, value) in self.scan_after(PREFIX, Some(&from)) {
+                if let Some(deletion) = decode(key, value, Some(&stored.cursor))
+                    && matcher.covers(&deletion.name)
+                    && deletion.may_reach(deletion.cursor.unwrap_or(Offset::ZERO))
+                {
+                    untold.insert(CursorKey { channel: deletion.name, cursor: stored.cursor.clone() });
+                }
+            }
+        }
+        untold
+    }
+
+    /// The changes that put the cursors without a position into a log that goes with records. Their receivers would otherwise begin
+    /// in the next log of that name, and never learn of this one (NC-CUR-046).
+    fn place_waiting_cursors(&self, deletion: &Deletion) -> Vec<Change> {
+        let mut changes = Vec::new();
+        if !deletion.may_reach(Offset::ZERO) {
+            return changes;
+        }
+        let prefix = prefix_of(&deletion.name);
+        for mut cursor in self.scan(&prefix).filter_map(|(key, value)| decode_cursor(key, value)) {
+            if cursor.info.position.is_empty() && !cursor.is_group() {
+                cursor.info.position =
+                    Position { log: deletion.log, epoch: Epoch(0), offset: Offset::ZERO }.into();
+                changes.push((cursor_entry::key_of(&cursor.info.key), Some(cursor_entry::encode(&cursor))));
+            }
+        }
+        changes
+    }
+
     /// A page of the deletions up to the number `last`, of the channels that are `visible`.
     pub(crate) fn deletions(
         &self,
@@ -150,13 +188,16 @@ impl Values<'_> {
 
 impl StateLog {
     /// Adds a deletion to the list, with the places of its log's cursors. It sets the number of `deletion` once that is in the list, even
-    /// if the sync fails. `offset_of` tells where a reader at a position would continue.
+    /// if the sync fails. `offset_of` tells where a reader at a position would continue, and `last_time` is that of the last record.
     pub(crate) fn add_deletion(
         &self,
         deletion: &mut Deletion,
+        last_time: Timestamp,
         now: Timestamp,
         offset_of: impl Fn(&Position) -> Offset,
     ) -> Result<(), StoreError> {
+        let last_time = u64::try_from(last_time.0).ok().map(Offset);
+        let last_time = CursorName::new(Deletions::LAST_TIME).ok().zip(last_time);
         let entry = |values: &Values<'_>| {
             // With the time in it, the number is new also after an older copy of the data was restored.
             let number = (values.last_deletion() + 1).max(u64::try_from(now.0 / 1_000).unwrap_or(0));
@@ -165,13 +206,15 @@ impl StateLog {
                 let cursor = decode_cursor(key, value)?.info;
                 Some((cursor.key.cursor, offset_of(&cursor.position.of(deletion.log)?)))
             });
-            (number, encode(deletion, cursors))
+            (number, encode(deletion, last_time.clone().into_iter().chain(cursors)))
         };
         let mut number = 0;
         let added = self.change(|values| {
             let value;
             (number, value) = entry(values);
-            Ok(((), vec![(key_of(number), Some(value))]))
+            let mut changes = values.place_waiting_cursors(deletion);
+            changes.push((key_of(number), Some(value)));
+            Ok(((), changes))
         });
         // The log goes all the same, and receivers that are away have only this entry to learn of it.
         if added.is_err() && self.get(&key_of(number)).is_none() {

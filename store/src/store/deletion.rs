@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 
 use netchan_proto::wire::{Deletion, Deletions, DeletionsReply};
-use netchan_proto::{ChannelName, Position};
+use netchan_proto::{ChannelName, Position, Timestamp};
 
 use super::channel::{Channel, Slot};
 use super::{Store, directory};
@@ -76,9 +76,11 @@ impl Store {
         let _under_way = self.0.deleting.read().unwrap_or_else(PoisonError::into_inner);
         let mut deletion = Deletion::new(0, slot.meta.name.clone(), slot.meta.id);
         let is_listed = slot.must_delete;
+        let mut last_time = Timestamp::MIN;
         // A damaged log is deleted all the same, without its offsets.
         if let Some(info) = slot.log.is_none().then(|| self.info(channel, slot).ok()?).flatten() {
             (deletion.first, deletion.end) = (info.first, Some(info.next));
+            last_time = info.last_time;
         }
         let log = slot.log.take();
         if let Some(log) = &log {
@@ -86,12 +88,16 @@ impl Store {
             // If the deletion fails, the log is opened again with its last settings and truncation.
             slot.meta = log.0.current_meta();
             (deletion.first, deletion.end) = (log.first(), Some(log.written()));
+            last_time = log.0.written_time();
         }
         let offset_of = |at: &Position| log.as_ref().map_or(at.offset, |log| log.0.resume_offset(at));
         let now = self.0.env.options.clock.now();
         // A full or failing disk must still delete.
-        let listed =
-            if is_listed { Ok(()) } else { self.0.state.add_deletion(&mut deletion, now, offset_of) };
+        let listed = if is_listed {
+            Ok(())
+        } else {
+            self.0.state.add_deletion(&mut deletion, last_time, now, offset_of)
+        };
 
         let (disk, id, name) = (&*self.0.env.disk, slot.meta.id, &slot.meta.name);
         if let Err(error) = directory::delete(disk, id, &self.0.entries) {

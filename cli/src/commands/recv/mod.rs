@@ -24,7 +24,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, Timestamp};
 use netchan_formats::{Template, time};
-use netchan_pipeline::{Source, export};
+use netchan_pipeline::{Source, export, nothing_read_since};
 
 use self::adviser::Adviser;
 use self::last::Bound;
@@ -222,9 +222,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut reader_gone = pin!(reader_gone(watched)?);
 
     let begins_at_end = begins_at_end(args);
-    let began =
-        moving_start(args).or_else(|| follows_last(args).then(|| args.began.unwrap_or_else(time::now)));
-    if let Some(start) = began.filter(|_| is_remote || !args.can_ask()) {
+    let first_run = args.began.unwrap_or_else(time::now);
+    let began = moving_start(args).or((follows_last(args) || begins_at_first(args)).then_some(first_run));
+    if let Some(start) = began
+        && (is_remote || !args.can_ask())
+    {
         exporter.save_began(start)?;
     }
     let node = start_node(args, is_remote).await?;
@@ -232,7 +234,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut adviser = Adviser::begin(&node, args, &exporter, begins_at_end, status).await;
 
     let mut timeout = connect_timeout(args, is_remote, &node)?;
-    let open = open(&node, args, exporter.saved_positions(), &mut timeout, status);
+    let mut saved = exporter.saved_positions();
+    if saved.is_none() && begins_at_first(args) {
+        saved = args.began.map(nothing_read_since);
+    }
+    let open = open(&node, args, saved, &mut timeout, status);
     let source = tokio::select! {
         source = open => source,
         exit = stop.wait() => return Ok(exit),
@@ -241,7 +247,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     // All records of a channel that comes later are new, and the next run has to know that.
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
         if args.is_of_many() && exporter.saved_positions().is_none() {
-            exporter.save(ChannelPositions::default)?;
+            exporter.save(|| nothing_read_since(first_run))?;
             exporter.close()?;
         }
         source::keep_start(&node, args, status).await;
@@ -324,6 +330,11 @@ async fn open(
 /// Returns whether it receives only new records, because no option names a start.
 fn begins_at_end(args: &args::Recv) -> bool {
     args.start.place().is_none() && default_start(args) == Start::Latest
+}
+
+/// Returns true if a first run wants all records, so that those are lost which go before it reaches the node.
+fn begins_at_first(args: &args::Recv) -> bool {
+    args.start.place().unwrap_or_else(|| default_start(args)) == Start::Earliest
 }
 
 /// The time at which a first run begins, if a later one would begin later.

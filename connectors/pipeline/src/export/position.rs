@@ -218,6 +218,7 @@ impl PositionFile {
             },
         };
         saved
+            .and_then(|saved| with_places(saved, &value))
             .map(|saved| Some(Saved { is_closed, ..saved }))
             .ok_or_else(|| Error::NoPositionFile(self.path.clone()))
     }
@@ -291,6 +292,9 @@ impl PositionFile {
     /// The first line, or the one with the changes since `earlier`.
     fn content(&self, saved: &Saved, earlier: Option<&Saved>) -> Option<Value> {
         let mut value = self.to_json(saved, earlier)?;
+        for (node, place) in saved.positions.places() {
+            value["deletions"][node.to_string()] = place.into();
+        }
         if saved.is_closed {
             value["closed"] = true.into();
         }
@@ -360,9 +364,6 @@ impl PositionFile {
                         value["changed"] = positions.changed_since(&same).map(entry).collect();
                         value["removed"] = positions.removed_since(&earlier.positions).map(entry).collect();
                     }
-                }
-                for (node, place) in positions.places() {
-                    value["deletions"][node.to_string()] = place.into();
                 }
                 push_end(&mut value, *unterminated, *length);
                 return Some(value);
@@ -470,6 +471,10 @@ fn pattern_from_json(value: &Value) -> Option<Saved> {
         }
         saved.positions.set_on(entry.holder, entry.channel, entry.position);
     }
+    Some(saved)
+}
+
+fn with_places(mut saved: Saved, value: &Value) -> Option<Saved> {
     for (node, place) in value["deletions"].as_object().into_iter().flatten() {
         saved.positions.set_place(node.parse().ok()?, Some(place.as_u64()?));
     }

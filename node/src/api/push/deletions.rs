@@ -8,7 +8,7 @@ use netchan_proto::limits::HOLD_RENEWAL;
 use netchan_proto::wire::{
     Deletion, Deletions, DeletionsPlace, DeletionsReply, PatternCursor, Reply, Request,
 };
-use netchan_proto::{ChannelName, CursorName, Instant, LogId, Offset, Pattern};
+use netchan_proto::{ChannelName, CursorName, Instant, LogId, LogInfo, Offset, Pattern, Position};
 
 use super::run::INTERVAL;
 use super::{Class, Push};
@@ -123,6 +123,32 @@ impl<Rt: Runtime> Push<Rt> {
         Ok(replies.into_iter().filter_map(page).collect())
     }
 
+    /// All deletions that the source remembers of the channels that match.
+    async fn all_deletions(&self, pattern: Pattern) -> Result<Vec<Deletion>, Error> {
+        let pages = self.pages(Deletions::new(pattern, None, Some(Deletions::BEGINNING))).await?;
+        Ok(pages.into_iter().flat_map(|page| page.deletions).collect())
+    }
+
+    /// Returns true if the pattern has a wildcard and has matched channels that are deleted, so that it is not misspelt.
+    pub(super) async fn has_matched_deleted(&self) -> Result<bool, Error> {
+        Ok(Pattern::is_meant(self.pattern.as_str())
+            && !self.all_deletions(self.pattern.clone()).await?.is_empty())
+    }
+
+    /// Returns true if the hub knows how far its copy has an earlier log of this name. It has then not lost its producers.
+    pub(super) async fn follows_own_copy(&self, log: &LogInfo) -> Result<bool, Error> {
+        let Ok(name) = Pattern::new(log.name.as_str()) else { return Ok(false) };
+        for deleted in self.all_deletions(name).await?.iter().rev() {
+            if deleted.name == log.name
+                && deleted.may_reach(Offset::ZERO)
+                && self.position_at_hub(deleted).await?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Reports deletions for as long as the push runs.
     pub(super) async fn follow_deletions(&self, mut reporter: Reporter) -> ! {
         let mut looks = 0;
@@ -227,16 +253,28 @@ impl<Rt: Runtime> Push<Rt> {
             return Ok(Unpushed::From(known));
         }
         // An earlier run may have come further than its cursor.
-        let at_hub = async {
+        Ok(match self.position_at_hub(deleted).await? {
+            Some(at) => Unpushed::From(at.offset),
+            None if is_earlier && self.cursor.is_none() => Unpushed::Unknown,
+            None => Unpushed::From(known),
+        })
+    }
+
+    /// How far the hub has a deleted log. `None` if it has no copy, or cannot tell.
+    async fn position_at_hub(&self, deleted: &Deletion) -> Result<Option<Position>, Error> {
+        let resume = || async move {
             let sender =
                 Lane::open_sender(self.sender_for(&deleted.name)?.create(false), deleted.log).await?;
             Lane::resume(sender, deleted.log, |text| Error::new(ErrorKind::Exists, text)).await
         };
-        match at_hub.await.map(|lane| lane.position()) {
-            Ok(Some(at)) => Ok(Unpushed::From(at.offset)),
-            Err(error) if self.class_of(&error) != Class::OfChannel => Err(error),
-            _ if is_earlier && self.cursor.is_none() => Ok(Unpushed::Unknown),
-            _ => Ok(Unpushed::From(known)),
+        loop {
+            match resume().await.map(|lane| lane.position()) {
+                // The report of a log and the lane of its successor may ask at the same time.
+                Err(error) if error.kind() == ErrorKind::Superseded => {}
+                Err(error) if self.class_of(&error) != Class::OfChannel => return Err(error),
+                position => return Ok(position.ok().flatten()),
+            }
+            self.runtime.pause(INTERVAL).await;
         }
     }
 }

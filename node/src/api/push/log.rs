@@ -180,7 +180,8 @@ impl<Rt: Runtime> Push<Rt> {
             ));
         }
         // A channel that was copied back from a backup has lost its producers. Only the cursor tells that from a new disk here.
-        if lane.follows_others() {
+        // A cursor that has passed records shows that the hub has lost them, whatever else it knows.
+        if lane.follows_others() && (cursor.is_some() || !self.follows_own_copy(log).await?) {
             let found =
                 "it has records that this push does not know, as after a restore of this channel alone";
             if let (Some(name), Some(cursor)) = (&self.cursor, cursor) {

@@ -137,7 +137,7 @@ impl<Rt: Runtime> PushBuilder<Rt> {
     ///
     /// # Errors
     /// [`ErrorKind::Target`] for an invalid pattern or prefix; [`ErrorKind::Auth`] if the hub refuses the token; [`ErrorKind::Closed`] after a
-    /// shutdown. One that does not follow also fails if no channel matches, and with the first error of a channel after it has copied the others.
+    /// shutdown. One that does not follow also fails if no channel matches and no deleted one has matched its wildcard, and with the first error of a channel after it has copied the others.
     /// Without a [listener](Self::on_error), it likewise fails with the first loss that it has met. The next run continues after that.
     ///
     /// # Cancel safety

@@ -193,7 +193,11 @@ async fn list<Rt: Runtime>(push: Arc<Push<Rt>>, known: BTreeSet<LogId>) -> Resul
             _ => {}
         }
     }
-    if listed.logs.is_empty() && listed.unreadable.is_empty() && !push.options.follows {
+    if listed.logs.is_empty()
+        && listed.unreadable.is_empty()
+        && !push.options.follows
+        && !push.has_matched_deleted().await?
+    {
         return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
     }
     for log in listed.logs.iter().filter(|log| !known.contains(&log.id)) {

@@ -135,7 +135,8 @@ impl HoldersCore {
         if !(self.is_closing && self.began.is_some() && self.parts.iter().all(Part::has_ended)) {
             return false;
         }
-        if self.may_have_matched || self.has_matched_retired() {
+        let has_matched_deleted = self.machines().any(|(_, core)| core.has_matched_deleted());
+        if self.may_have_matched || has_matched_deleted || self.has_matched_retired() {
             self.has_ended = true;
         } else {
             let text = format!("no channel of the cluster matches {}", self.options.pattern);

@@ -16,8 +16,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::wire::{Deletion, Deletions, DeletionsReply, FrameType, Request, StreamId};
-use netchan_proto::{ChannelName, Instant, LogId, NodeId, Offset, Pattern, Position, Start};
+use netchan_proto::{
+    ChannelName, CursorName, Instant, LogId, NodeId, Offset, Pattern, Position, Start, Timestamp,
+};
 
+use super::hold::Hold;
 use super::state::{ChannelState, MatchingChannel};
 use super::{ChannelPositions, PatternCore, Phase};
 use crate::client::deletion::{self, deleted};
@@ -39,6 +42,11 @@ pub(super) struct DeletionReports {
     pub(super) last_reported: u64,
     /// The receiver resumes at positions that have no place. Up to here it reports only their logs, since it may have reported others.
     only_known_until: u64,
+    /// Without a place, the list is told from this time on.
+    since: Option<Timestamp>,
+    /// The deletions up to here are from before its first run. They matter only if their logs had records from `since` on.
+    looks_back_until: u64,
+    matches: DeletedMatches,
     /// The program continues where it has ended, so records that come after this run matter to it.
     resumes: bool,
     /// It has saved positions in logs that may be deleted by now.
@@ -68,6 +76,17 @@ enum State {
     Closing,
 }
 
+/// Tells a pattern whose channels are all deleted from one that is misspelt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum DeletedMatches {
+    #[default]
+    Unknown,
+    /// The list has none up to this place.
+    Searching(u64),
+    Found,
+    Absent,
+}
+
 #[derive(Debug)]
 struct GoneLog {
     name: ChannelName,
@@ -89,9 +108,15 @@ struct Report {
 
 impl DeletionReports {
     /// `saved` are the positions that the receiver resumes at, and `key` is that of its place among them.
-    pub(super) fn new(saved: Option<&ChannelPositions>, key: NodeId) -> DeletionReports {
+    pub(super) fn new(
+        saved: Option<&ChannelPositions>,
+        key: NodeId,
+        since: Option<Timestamp>,
+    ) -> DeletionReports {
         DeletionReports {
-            place: saved.and_then(|saved| saved.place_on(key)),
+            // A place is also a time, so one without a node holds for all.
+            place: saved.and_then(|saved| saved.place_on(key).or(saved.place_on(NodeId::NONE))),
+            since,
             resumes: saved.is_some(),
             has_positions: saved.is_some_and(|saved| !saved.is_empty()),
             ..DeletionReports::default()
@@ -128,6 +153,20 @@ impl DeletionReports {
         self.gone.values().filter_map(|gone| Some((&gone.name, gone.position?)))
     }
 
+    fn is_looking_back(&self) -> bool {
+        self.place.is_some_and(|place| place < self.looks_back_until)
+    }
+
+    /// Drops the earlier deletions without a wanted record from a page that has the times of last records in place of cursors.
+    fn drop_older(&self, deletions: &mut Vec<Deletion>) {
+        deletions.retain_mut(|deletion| {
+            let last_time = deletion.cursor.take().map(|time| Timestamp(time.0.cast_signed()));
+            let is_wanted =
+                deletion.may_reach(deletion.first) && (last_time.is_none() || last_time >= self.since);
+            is_wanted || deletion.number > self.looks_back_until
+        });
+    }
+
     /// Moves past the current report, if all its errors were given out. Returns true if it has.
     fn pass_report(&mut self) -> bool {
         let Some(Report { log, place, .. }) = self.report.take_if(|it| it.errors.is_empty()) else {
@@ -151,8 +190,23 @@ impl PatternCore {
 
     /// Has the receiver of one holder continue at its place among `saved`.
     pub(crate) fn resuming(mut self, saved: Option<&ChannelPositions>) -> PatternCore {
-        self.reports = DeletionReports::new(saved, self.place_key());
+        self.reports = DeletionReports::new(saved, self.place_key(), self.reports.since);
+        self.hold = Hold::resuming_at(self.reports.place());
         self
+    }
+
+    /// Returns true if its pattern is known to have matched channels that are deleted, so that it is no error if none is left.
+    pub(crate) fn has_matched_deleted(&self) -> bool {
+        self.options.has_wildcard() && self.reports.matches == DeletedMatches::Found
+    }
+
+    /// Returns true if it would end without a match, although an earlier run may have had one.
+    fn must_search_deleted(&self) -> bool {
+        self.reports.matches == DeletedMatches::Unknown
+            && !self.options.follow
+            && self.channels.is_empty()
+            && self.options.has_wildcard()
+            && self.keeps_place()
     }
 
     /// The key of its place among [`ChannelPositions`].
@@ -240,7 +294,19 @@ impl PatternCore {
     pub(super) fn on_deletions(&mut self, page: Option<DeletionsReply>, now: Instant) {
         let asked_for_place = self.pattern_of_place().is_some();
         let reports = &mut self.reports;
-        let Some(DeletionsReply { more, after, missed, next, deletions, .. }) = page else {
+        if let DeletedMatches::Searching(_) = reports.matches {
+            reports.state = State::Closing;
+            match page {
+                Some(page) if !page.deletions.is_empty() => reports.matches = DeletedMatches::Found,
+                Some(page) if page.more => {
+                    reports.matches = DeletedMatches::Searching(page.next);
+                    reports.state = State::Due;
+                }
+                _ => reports.matches = DeletedMatches::Absent,
+            }
+            return;
+        }
+        let Some(DeletionsReply { more, after, missed, next, mut deletions, .. }) = page else {
             reports.incomplete.get_or_insert_default();
             reports.state = State::Closing;
             return;
@@ -254,6 +320,9 @@ impl PatternCore {
         if reports.done == 0 && (after.is_none() || missed.is_some()) {
             reports.incomplete.get_or_insert_default();
         }
+        if reports.is_looking_back() {
+            reports.drop_older(&mut deletions);
+        }
         reports.place = after;
         reports.state = State::Telling { deletions: deletions.into(), missed, next, more };
         if after.is_none() && reports.has_positions {
@@ -261,9 +330,14 @@ impl PatternCore {
             (reports.only_known_until, reports.last_reported) = (next, next);
             reports.state = State::Due;
         } else if after.is_none() {
+            let place = reports.since.map_or(next, Deletions::place_at).min(next);
+            reports.place = Some(place);
+            if place < next {
+                reports.looks_back_until = next;
+                reports.state = State::Due;
+            }
             // The next run is to be told from here on, also if this one never commits.
-            reports.place = Some(next);
-            self.store_place(next, now);
+            self.store_place(place, now);
         }
     }
 
@@ -310,12 +384,32 @@ impl PatternCore {
                         let error = is_told.then(|| deleted(name, log, false));
                         self.set_report(error.into_iter().collect(), log, None);
                     }
-                    None => {
-                        (reports.state, reports.done) = (State::Idle, reports.begun);
-                        self.open_queued(now);
-                    }
+                    None => self.end_round(now),
                 },
             }
+        }
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        if self.must_search_deleted() {
+            self.reports.matches = DeletedMatches::Searching(Deletions::BEGINNING);
+            self.reports.state = State::Due;
+            return;
+        }
+        self.reports.state = State::Idle;
+        self.reports.done = self.reports.begun;
+        self.open_queued(now);
+    }
+
+    /// The request for the next page.
+    fn request_for_deletions(&self) -> Deletions {
+        let pattern = self.pattern_of_place().unwrap_or_else(|| self.options.pattern.clone());
+        match self.reports.matches {
+            DeletedMatches::Searching(place) => Deletions::new(pattern, None, Some(place)),
+            _ if self.reports.is_looking_back() => {
+                Deletions::new(pattern, CursorName::new(Deletions::LAST_TIME).ok(), self.reports.place)
+            }
+            _ => Deletions::new(pattern, self.cursor_name().cloned(), self.reports.place),
         }
     }
 
@@ -325,11 +419,10 @@ impl PatternCore {
             self.on_deletions(None, now);
             return true;
         }
-        let pattern = self.pattern_of_place().unwrap_or_else(|| self.options.pattern.clone());
-        let cursor = self.cursor_name().cloned();
+        let request = Request::Deletions(self.request_for_deletions());
         let Some(connection) = self.reconnect.connection() else { return false };
         let reports = &mut self.reports;
-        match connection.request(Request::Deletions(Deletions::new(pattern, cursor, reports.place))) {
+        match connection.request(request) {
             Ok(stream) => reports.state = State::Asking(stream),
             Err(_) => self.turns.schedule(now),
         }
@@ -376,7 +469,7 @@ impl PatternCore {
         let exists = |known: &&MatchingChannel| known.recreated.is_none() && known.is_listed;
         let is_passed =
             self.channels.get(name).filter(exists).is_some_and(|later| self.position_of(later).is_some());
-        (self.options.follow || self.keeps_place())
+        (self.options.follow || self.keeps_place() || self.reports.since.is_some())
             && self.options.selects(name)
             && (self.share.is_some() || self.options.pattern.matches(name))
             && !is_passed
@@ -386,6 +479,7 @@ impl PatternCore {
     fn set_report(&mut self, errors: VecDeque<Error>, log: LogId, place: Option<u64>) {
         let reports = &mut self.reports;
         reports.report = Some(Report { errors, log: Some(log), place });
+        reports.matches = DeletedMatches::Found;
         // Later reports are about channels that were read in this run, whose cursors are not looked at again.
         if reports.done == 0
             && let Some(reported) = &mut reports.incomplete

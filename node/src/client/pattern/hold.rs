@@ -27,6 +27,11 @@ pub(super) struct Hold {
 }
 
 impl Hold {
+    /// For a program that has saved its place itself. Its last run may have ended before it had moved the pattern cursor.
+    pub(super) fn resuming_at(place: Option<u64>) -> Hold {
+        Hold { processed: place.unwrap_or(0), ..Hold::default() }
+    }
+
     pub(super) fn is_request(&self, id: StreamId) -> bool {
         self.request.is_some_and(|(stream, _)| stream == id)
     }

@@ -119,7 +119,7 @@ impl PatternCore {
     /// A receiver that connects as `node`. It has no connection yet.
     pub fn new(node: &NodeCore, options: PatternOptions) -> PatternCore {
         let saved = if options.cursor.is_none() { options.resume.as_ref() } else { None };
-        let reports = DeletionReports::new(saved, NodeId::NONE);
+        let reports = DeletionReports::new(saved, NodeId::NONE, options.start_time(node));
         PatternCore {
             reconnect: Reconnect::new(node, Roles::RECEIVES).giving_up(options.give_up),
             events: Events::new(&options.pattern, Source::Receiver),
@@ -134,7 +134,7 @@ impl PatternCore {
             ending: Ending::new(),
             commits: CursorCommits::default(),
             trailing_cursor: None,
-            hold: Hold::default(),
+            hold: Hold::resuming_at(reports.place()),
             reports,
             pending: VecDeque::new(),
             phase: Phase::Reading,
@@ -398,7 +398,7 @@ impl PatternCore {
 
     /// Ends once all is given out.
     fn end(&mut self) {
-        if !self.listing.is_unmatched() {
+        if !self.listing.is_unmatched() || self.has_matched_deleted() {
             return self.finish();
         }
         self.fail(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", self.options.pattern)));

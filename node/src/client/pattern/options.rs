@@ -8,6 +8,7 @@ use netchan_proto::{ChannelName, CursorName, Filter, Partitions, Pattern, Record
 use super::positions::ChannelPositions;
 use crate::client::receiver::options::Wanted;
 use crate::client::reconnect::GiveUp;
+use crate::core::node::NodeCore;
 
 /// The default time that a record waits for earlier records of other channels when they are merged by time.
 pub const MERGE_WINDOW: Duration = Duration::from_millis(100);
@@ -89,6 +90,23 @@ impl PatternOptions {
             }
             (start, None) => start,
         }
+    }
+
+    /// The time from which it wants records, by the clock of `node`. `None` if it has another start, or ends before that time.
+    pub(super) fn start_time(&self, node: &NodeCore) -> Option<Timestamp> {
+        let time = match (self.start, &self.resume) {
+            (Start::Time(time), None) => time,
+            (Start::Ago(ago), None) => {
+                node.clock().plus_nanos(-i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX))
+            }
+            _ => return None,
+        };
+        self.until.is_none_or(|until| time < until).then_some(time)
+    }
+
+    /// Returns true if it means any number of channels, and not one with its partitions.
+    pub(super) fn has_wildcard(&self) -> bool {
+        Pattern::is_meant(self.pattern.as_str()) && self.partitioned_channel().is_none()
     }
 
     /// How many of a channel's partitions are selected.

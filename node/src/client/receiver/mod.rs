@@ -4,6 +4,7 @@
 //! user's own task drives it: [`ReceiverCore::next`] reads frames only when no record is left, so records that nobody asks
 //! for stay with the sender.
 
+mod earlier_logs;
 pub(crate) mod options;
 pub(crate) mod subscription;
 
@@ -17,6 +18,7 @@ use netchan_proto::{
     ChannelName, CursorName, ErrorCode, Instant, LogId, NodeId, Offset, Position, Positions, Side, Start,
 };
 
+use self::earlier_logs::EarlierLogs;
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::chosen_log::{ChosenLog, ServedLog};
@@ -45,6 +47,7 @@ pub struct ReceiverCore {
     peer: Option<NodeId>,
     /// That node has announced that it will end the connection.
     is_peer_stopping: bool,
+    earlier_logs: Option<EarlierLogs>,
 }
 
 impl ReceiverCore {
@@ -65,6 +68,7 @@ impl ReceiverCore {
             chosen,
             peer: None,
             is_peer_stopping: false,
+            earlier_logs: None,
             reconnect: Reconnect::new(node, Roles::RECEIVES.and(Roles::TELLS)).giving_up(options.give_up),
             subscription: ChannelSubscription::new(options, events.clone()),
             events,
@@ -155,6 +159,7 @@ impl ReceiverCore {
     pub fn seek(&mut self, start: Start) {
         self.reconnect.wake_up();
         self.reconnect.begin_again();
+        self.earlier_logs = None;
         self.subscription.seek(start, &mut self.reconnect);
     }
 
@@ -246,7 +251,10 @@ impl Client for ReceiverCore {
                 }
                 self.is_peer_stopping = false;
                 self.events.push(Event::Connected { node: peer.node });
-                self.subscription.begin(&mut self.reconnect);
+                self.begin();
+            }
+            Frame::Reply(id, _) | Frame::StreamError(id, _) if self.asks_for_earlier_logs(id) => {
+                self.on_earlier_logs(frame, now);
             }
             Frame::GoAway(go_away) => {
                 self.is_peer_stopping = true;

@@ -113,6 +113,30 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
         Ok(stored)
     }
+
+    /// Succeeds if each collector knows of its unread records in deleted channels. Only this node can tell it of them.
+    pub(super) async fn check_deletions(
+        self: &Arc<Self>,
+        pattern: &Pattern,
+        collectors: &[Collector],
+    ) -> Result<(), Error> {
+        let matchers: Vec<_> = collectors.iter().map(|it| &it.reads).chain([pattern]).map(meant_by).collect();
+        let is_meant = |name: &ChannelName| {
+            name.as_str() != retirement::CHANNEL && matchers.iter().any(|matches| matches(name))
+        };
+        let untold = Cursors { channel: Some(ChannelName::new(holds::UNTOLD)?), after: None };
+        for page in Arc::clone(self).request(Request::Cursors(untold), None).await? {
+            let Reply::Cursors(page) = page else { continue };
+            if let Some(key) = page.cursors.iter().map(|it| &it.key).find(|key| is_meant(&key.channel)) {
+                let text = format!(
+                    "it was deleted with unread records, and the collector with the cursor {} has not been told yet",
+                    key.cursor
+                );
+                return Err(Error::new(ErrorKind::TimedOut, text).of(&key.channel));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Succeeds if the log has a cursor, and if all its cursors and the `named` ones are at its end.

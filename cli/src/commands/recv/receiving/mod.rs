@@ -155,7 +155,9 @@ impl<'a> Receiving<'a> {
             match step {
                 // It is reported also if the command has failed: the position of another channel has passed its gap.
                 Step::Loss(error) => {
-                    if !self.bridges(node, args, &error).await {
+                    // A saved position passes the gap, and a later run may have a later end.
+                    let is_unwanted = !self.keeps_place && with_losses(args).ends_before(node, &error).await;
+                    if !is_unwanted && !self.bridges(node, args, &error).await {
                         self.report_loss(error.clone())?;
                         self.renew_current(node, args, &error).await?;
                     }

@@ -15,6 +15,7 @@ from .receiver import ReceiverSession
 
 BEGINNING = 1  # the place before all deletions
 RESTORED = 2**62  # added to the offset of a restored cursor until its rollback is told (NC-POS-036)
+LAST_TIME = "netchan.last-time"  # as a cursor, it asks for the times of last records (NC-REM-022)
 
 
 class _Gone(NamedTuple):
@@ -28,9 +29,12 @@ class _Gone(NamedTuple):
 
 
 class DeletionReports:
-    """`place` and `has_positions` tell of the positions at which the receiver resumes."""
+    """`place` and `has_positions` tell of the positions at which the receiver resumes.
 
-    def __init__(self, place: int | None, has_positions: bool) -> None:
+    Without a place, the deletions are reported from `since` on, in nanoseconds since 1970.
+    """
+
+    def __init__(self, place: int | None, has_positions: bool, since: int | None) -> None:
         self.after = place  # None until the node has said where the list begins
         self.to_commit = 0  # the place after the last deletion that concerned this receiver
         self.is_incomplete = False  # the list may lack deletions from before this run
@@ -41,6 +45,8 @@ class DeletionReports:
         self._has_positions = has_positions
         # Positions without a place do not tell which other logs an earlier run has read.
         self._only_known_until = 0
+        self._since = since
+        self._looks_back_until = 0  # the deletions up to here are from before the first run
         self._page: Deletions | None = None
         self._listed: deque[Deletion] = deque()
         self._gone: dict[bytes, _Gone] = {}
@@ -54,6 +60,11 @@ class DeletionReports:
     @property
     def is_idle(self) -> bool:
         return self.done == self._wanted and not self._unknown
+
+    @property
+    def is_looking_back(self) -> bool:
+        """True if the next page is to have the times of last records in place of cursors."""
+        return self.after is not None and self.after < self._looks_back_until
 
     def positions(self) -> dict[str, Position]:
         """The position in a deleted log counts until its gap is raised."""
@@ -85,9 +96,24 @@ class DeletionReports:
         if page.after is None and self._has_positions:
             self.after, self._only_known_until, self._is_due = BEGINNING, page.next, True
             return
+        if page.after is None and self._since is not None:
+            place = max(self._since // 1000 - 1, BEGINNING)
+            if place < page.next:
+                self.after = self.to_commit = place
+                self._looks_back_until = page.next
+                self._is_due = True
+                return
+        if self.is_looking_back:
+            wanted = filter(self._may_be_wanted, page.deletions)
+            page = page._replace(deletions=[deletion._replace(cursor=None) for deletion in wanted])
         self.after = page.after or page.next
         self._page = page if self.place else page._replace(missed=None)
         self._listed += page.deletions
+
+    def _may_be_wanted(self, deletion: Deletion) -> bool:
+        last_time = deletion.cursor
+        is_older = last_time is not None and self._since is not None and last_time < self._since
+        return deletion.number > self._looks_back_until or not is_older
 
     def report(self, start: Start, is_read: Callable[[Deletion], bool]) -> bool:
         """Raise the next gap, or go on as far as possible. Return true if a page was finished.

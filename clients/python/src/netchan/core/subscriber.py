@@ -6,14 +6,23 @@ import struct
 from collections import OrderedDict, deque
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from ..errors import Code, Refused
 from .batch import Record
 from .connection import Connection
-from .deletions import DeletionReports
-from .fields import NO_OFFSET, Position, Start, default_start, encode_cursor, encode_start, encode_text
+from .deletions import LAST_TIME, DeletionReports
+from .fields import (
+    NO_OFFSET,
+    Position,
+    Start,
+    default_start,
+    encode_cursor,
+    encode_start,
+    encode_text,
+    nanoseconds,
+)
 from .frames import CursorReply, Cursors, Data, Deletion, Deletions, Frame, Numbers, Type, Watched, unexpected
 from .multiplex import Multiplexer
 from .pattern import Pattern
@@ -28,6 +37,12 @@ HOLD_RENEWAL = 1800.0
 PLACE = "#deletions"  # among the positions; its offset is the place in the node's list of deletions
 _GONE = (Code.DELETED, Code.NO_CHANNEL, Code.OTHER_LOG)
 logger = logging.getLogger("netchan")
+
+
+def _time_of(start: Start) -> int | None:
+    if isinstance(start, timedelta):
+        return nanoseconds(datetime.now(UTC)) - nanoseconds(start)
+    return nanoseconds(start) if isinstance(start, datetime) else None
 
 
 class SubscriberSession(Multiplexer[ReceiverSession]):
@@ -54,7 +69,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
                 encode_start(position, 0)
         place = self._saved.pop(PLACE, None)
         resumed_at = place.offset if place and cursor is None else None
-        self._deletions = DeletionReports(resumed_at or None, bool(self._saved) and cursor is None)
+        has_positions = bool(self._saved) and cursor is None
+        self._deletions = DeletionReports(resumed_at or None, has_positions, _time_of(start))
         self._early: dict[
             ReceiverSession, int
         ] = {}  # with the round of deletions that their records wait for
@@ -254,7 +270,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         self._deletions.has_list = connection.declares(Type.DELETIONS)
         if not self._deletions.has_list or not self._deletions.take_request():
             return
-        cursor = encode_cursor(self._cursor) if self._cursor else bytes(1)
+        name = LAST_TIME if self._deletions.is_looking_back else self._cursor
+        cursor = encode_cursor(name) if name else bytes(1)
         after = struct.pack("<Q", self._deletions.after or 0)
         self._request(Type.DELETIONS, self._pattern.encoded + cursor + after)
 
