@@ -2,6 +2,7 @@
 
 use std::io;
 use std::process::ExitStatus;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::limits::MAX_PAYLOAD;
@@ -9,6 +10,12 @@ use rustix::io::ioctl_fionread;
 use tokio::io::{AsyncReadExt, copy, sink};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Child;
+use tokio::time::sleep;
+
+/// The bytes that are dropped between two pauses.
+const DISCARD_BYTES: u64 = 1 << 20;
+/// Without it, a process that is left behind and prints without end would keep the worker at full CPU.
+const DISCARD_PAUSE: Duration = Duration::from_millis(50);
 
 /// Waits for the end of the command, and returns what it has printed. `None` as soon as that is too much for a result.
 pub(super) async fn collect(
@@ -36,7 +43,9 @@ pub(super) async fn collect(
 /// Drops all further output. A full pipe would block the processes that still print, and a closed one would kill them.
 pub(super) async fn discard(stdout: &mut Receiver) {
     // After an error there is nothing more to read.
-    let _ = copy(stdout, &mut sink()).await;
+    while let Ok(DISCARD_BYTES) = copy(&mut (&mut *stdout).take(DISCARD_BYTES), &mut sink()).await {
+        sleep(DISCARD_PAUSE).await;
+    }
 }
 
 /// The result of a command. The newline at the end of a text belongs to its form, not to the result.
