@@ -1,12 +1,14 @@
 //! Lists channels and groups for the page of metrics, which must not wait while their logs are recovered after a crash.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan::{Error, LogInfo, Node, QueueInfo};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+
+use crate::lock::lock;
 
 /// The time that a page waits for each list. Prometheus gives up after 10 s.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -16,11 +18,17 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Lister {
     channels: Arc<Semaphore>,
     groups: Arc<Semaphore>,
+    /// The newest list of groups that has ended, also if no page has waited for it.
+    last_groups: Arc<Mutex<Vec<QueueInfo>>>,
 }
 
 impl Lister {
     pub(super) fn new() -> Lister {
-        Lister { channels: Arc::new(Semaphore::new(1)), groups: Arc::new(Semaphore::new(1)) }
+        Lister {
+            channels: Arc::new(Semaphore::new(1)),
+            groups: Arc::new(Semaphore::new(1)),
+            last_groups: Arc::default(),
+        }
     }
 
     /// The channels that can be opened, or those that are ready if that takes long. The page counts the others as omitted.
@@ -32,11 +40,15 @@ impl Lister {
         }
     }
 
-    /// All groups, or `None` if that takes long.
-    pub(super) async fn groups(&self, node: &Node) -> Result<Option<Vec<QueueInfo>>, Error> {
+    /// All groups, or the previous list if that takes long: a metric that is left out would resolve its alert.
+    pub(super) async fn groups(&self, node: &Node) -> Result<Vec<QueueInfo>, Error> {
         let asked = node.clone();
-        let list = async move { spawn_blocking(move || asked.own_queues()).await.unwrap_or(Ok(Vec::new())) };
-        if_quick(&self.groups, list).await.transpose()
+        let last = Arc::clone(&self.last_groups);
+        let list = move || asked.own_queues().map(|groups| *lock(&last) = groups);
+        if_quick(&self.groups, async move { spawn_blocking(list).await.unwrap_or(Ok(())) })
+            .await
+            .transpose()?;
+        Ok(lock(&self.last_groups).clone())
     }
 }
 

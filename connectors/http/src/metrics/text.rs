@@ -66,11 +66,6 @@ impl Snapshot {
         } else {
             Default::default()
         };
-        if groups.is_none() {
-            // Without the numbers of its group, a cursor would seem to be behind by jobs that are finished.
-            cursors.retain(|cursor| !node.has_own_group(&cursor.key));
-        }
-        let groups = groups.unwrap_or_default();
         cursors.truncate(MAX_CHANNELS);
         let all = usize::try_from(status.counters.channels().unwrap_or(0)).unwrap_or(usize::MAX);
         let omitted = all.max(infos.len()) - infos.len().min(MAX_CHANNELS);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use netchan_proto::ChannelName;
-use netchan_proto::wire::{CursorKey, Cursors, GroupInfo, QueueInfo, Reply, Request};
+use netchan_proto::wire::{Cursors, GroupInfo, QueueInfo, Reply, Request};
 
 use crate::api::Node;
 use crate::api::time_limit::RunInTime;
@@ -58,15 +58,6 @@ impl<Rt: Runtime> Node<Rt> {
                 return Ok(all);
             }
         }
-    }
-
-    /// Returns true if this cursor of the node's own data directory is that of a group. It opens no log.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_own_group(&self, key: &CursorKey) -> bool {
-        let node = self.0.node();
-        let groups = node.store().map(|store| store.cursors().groups(Some(&key.channel), None, usize::MAX));
-        groups.iter().flatten().any(|(group, ..)| group == key)
     }
 
     /// The delayed jobs that a group of this node's channel has come across since its workers began.
