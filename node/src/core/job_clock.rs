@@ -1,5 +1,6 @@
 //! The times by which a node's jobs wait. Setting the system's clock changes none of them.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,8 +29,18 @@ impl JobClock {
 
     /// The [steady](Self::steady) time at which a job of this log is due. `None` if it is due now. May wait for the disk.
     pub(crate) fn due(&self, log: &Log, job: &Record) -> Option<Timestamp> {
-        let left = job.headers().delay()?.saturating_sub(log.age_of(job.timestamp));
-        (!left.is_zero()).then(|| later(self.steady(), left))
+        self.due_times(log)(job)
+    }
+
+    /// Like [`due`](Self::due), with one reading of the clocks for jobs that are all in the log already.
+    pub(crate) fn due_times(&self, log: &Log) -> impl Fn(&Record) -> Option<Timestamp> {
+        let reading = OnceCell::new();
+        move |job: &Record| {
+            let delay = job.headers().delay()?;
+            let (age_of, now) = reading.get_or_init(|| (log.job_ages(), self.steady()));
+            let left = delay.saturating_sub(age_of(job.timestamp));
+            (!left.is_zero()).then(|| later(*now, left))
+        }
     }
 
     /// The time that is stored with a group.

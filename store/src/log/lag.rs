@@ -49,26 +49,26 @@ impl Log {
         locked(&self.0.state).queue.times.sent_at(time)
     }
 
-    /// The time that has passed since the record with this time was sent, whatever the clock was set to. Waits for the disk if it finds that
-    /// the clock was set.
+    /// A function that returns the time that has passed since the delayed job with a given time was sent, whatever the clock was set to.
+    /// It has one reading of the clocks, for the jobs that are in the log now. Waits for the disk if it finds that the clock was set, and
+    /// once in a log whose jobs were stored without an anchor.
     #[doc(hidden)]
-    #[must_use]
-    pub fn age_of(&self, time: Timestamp) -> Duration {
+    pub fn job_ages(&self) -> impl Fn(Timestamp) -> Duration + use<> {
         let mut state = locked(&self.0.state);
-        let times = &mut state.queue.times;
         let now = Reading::new(&*self.0.env.options.clock);
-        let was_saved = times.is_saved();
-        times.see(now);
-        let age = now.time().since(times.sent_at(time));
-        if was_saved && !times.is_saved() {
-            drop(state);
+        let was_saved = state.queue.times.is_saved();
+        state.queue.times.see_for_delay(now);
+        let has_changed = was_saved && !state.queue.times.is_saved();
+        let times = state.queue.times.clone();
+        drop(state);
+        if has_changed {
             // After a reboot, nothing else would tell this change from time that has passed.
             let writer = locked(&self.0.writer);
             if !writer.is_stopped {
                 self.0.see_clock(now.time());
             }
         }
-        age
+        move |time| now.time().since(times.sent_at(time))
     }
 }
 

@@ -33,6 +33,8 @@ const TOLERANCE: i64 = SECOND;
 const MAX_DRIFT: i64 = 1000;
 /// The clock is compared with the steady one at least this often, so that drifts do not add up.
 const CHECK_INTERVAL: i64 = 60 * SECOND;
+/// Delayed jobs within this time share one comparison of the clocks.
+const BURST_TIME: Duration = Duration::from_millis(1);
 /// Several changes that differ by less in all, in nanoseconds, have led back to the same clock.
 const SAME: i64 = 10 * SECOND;
 /// The longest time without a record that is believed if no steady clock has measured it. Beyond that the clock was set.
@@ -230,16 +232,34 @@ impl LogClock {
     /// would make the job seem older.
     #[cold]
     pub(super) fn read_for_delay(&mut self, clock: &dyn Clock) -> Timestamp {
+        // In a burst, one reading of the steady clock tells what the clock would show.
+        if self.anchor.is_some()
+            && let Some((shown, then)) = self.compared
+            && let Some(passed) = clock.steady().and_then(|steady| steady.checked_sub(then))
+            && passed < BURST_TIME
+        {
+            return self.advance_to(shown.plus_nanos(nanos(passed)));
+        }
         let now = Reading::new(clock);
-        let time = self.read_compared(now);
+        self.see_for_delay(now);
+        self.advance_to(now.clock)
+    }
+
+    /// Like [`see`](Self::see), in a log that has a delayed job.
+    pub(super) fn see_for_delay(&mut self, now: Reading) {
+        self.see(now);
         self.anchor = self.anchor.or(now.anchor());
-        time
     }
 
     #[cold]
     fn read_compared(&mut self, now: Reading) -> Timestamp {
         self.see(now);
-        let time = self.changes.last().map_or(now.clock, |change| change.time_at(now.clock));
+        self.advance_to(now.clock)
+    }
+
+    /// The time of the next record, for which the clock shows `clock`.
+    fn advance_to(&mut self, clock: Timestamp) -> Timestamp {
+        let time = self.changes.last().map_or(clock, |change| change.time_at(clock));
         self.newest = time.max(self.newest.plus_nanos(1));
         self.newest
     }

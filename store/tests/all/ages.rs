@@ -84,7 +84,7 @@ impl Machine {
     }
 
     fn hours_since(&self, time: Timestamp) -> f64 {
-        (self.log.age_of(time).as_secs_f64() / 36.0).round() / 100.0
+        (self.log.job_ages()(time).as_secs_f64() / 36.0).round() / 100.0
     }
 
     /// The records that are found as those of the last `time`.
@@ -234,4 +234,29 @@ fn a_delayed_job_is_new_also_if_the_clock_is_set_back_to_just_after_the_previous
     machine.clocks.steady.fetch_add(HOUR, Ordering::Relaxed);
     machine.set(NOW + SECOND / 2);
     assert_eq!(machine.hours_since(machine.send_job()), 0.0);
+}
+
+// NC-DSK-196
+#[test]
+fn a_log_without_an_anchor_gets_one_when_the_age_of_a_job_is_asked() {
+    let mut machine = Machine::new(NOW);
+    machine.send("as an earlier release stores a job");
+    let job = read_from(&machine.log, Offset(0), 1 << 20).0[0].timestamp;
+    assert_eq!(machine.hours_since(job), 0.0);
+    machine.store.close();
+    machine.clocks.steady.fetch_add(HOUR, Ordering::Relaxed);
+    machine.clocks.set_by.fetch_add(DAY, Ordering::Relaxed);
+    (machine.store, machine.log) = open_channel(&machine.disk, &machine.clocks);
+    assert_eq!(machine.hours_since(job), 1.0);
+}
+
+// NC-DSK-196
+#[test]
+fn a_delayed_job_is_new_also_if_the_clock_is_set_within_a_burst() {
+    for step in [-DAY, DAY] {
+        let machine = Machine::new(NOW);
+        machine.send_job();
+        machine.clocks.set_by.fetch_add(step, Ordering::Relaxed);
+        assert_eq!(machine.hours_since(machine.send_job()), 0.0);
+    }
 }

@@ -48,8 +48,8 @@ impl Delays {
             let end = match LogPart::read(log, next) {
                 Ok(part) => {
                     *budget = budget.saturating_sub(part.size());
-                    let delayed =
-                        part.from(next).iter().filter_map(|job| Some((job.offset.0, clock.due(log, job)?)));
+                    let due = clock.due_times(log);
+                    let delayed = part.from(next).iter().filter_map(|job| Some((job.offset.0, due(job)?)));
                     self.jobs.extend(delayed);
                     part.end()
                 }
@@ -79,6 +79,6 @@ impl Delays {
 pub(super) fn due_since(log: &Log, offset: Offset) -> Option<Timestamp> {
     let part = LogPart::read(log, offset).ok()?;
     let job = part.from(offset).first()?;
-    let delay = job.headers().delay().unwrap_or_default();
-    (log.age_of(job.timestamp) >= delay).then(|| later(log.sent_at(job.timestamp), delay))
+    let Some(delay) = job.headers().delay() else { return Some(log.sent_at(job.timestamp)) };
+    (log.job_ages()(job.timestamp) >= delay).then(|| later(log.sent_at(job.timestamp), delay))
 }
