@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use netchan::{NewRecord, Settings, Start};
+use netchan::{NewRecord, Retention, Settings, Start, WhenFull};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixture::{SECOND, Site, TIMEOUT, soon, wait_until};
+use crate::fixture::{BYTES, SECOND, Site, TIMEOUT, soon, wait_until};
 
 impl Site {
     /// The jobs of one take. `path` is a channel and its parameters.
@@ -334,6 +334,27 @@ async fn by_key_a_lease_and_its_renewal_survive_a_crash() {
         assert!(began.elapsed() >= 9 * SECOND, "{:?}", began.elapsed());
     };
     tokio::join!(survives(8, None), survives(4, Some(8)));
+}
+
+/// NC-HTP-055
+#[tokio::test(start_paused = true)]
+async fn by_key_a_renewal_does_not_wait_for_results_that_cannot_be_stored() {
+    for when_full in [WhenFull::Block, WhenFull::Fail] {
+        let site = Site::in_memory().await;
+        let retention = Retention { ceiling: Some(1 << 20), when_full, ..Retention::default() };
+        site.node.sender("a.results").retention(retention).open().await.unwrap();
+        site.call("POST a.results", &[BYTES], &"x".repeat(2 << 20)).await.is(204);
+        send_keyed(&site, [("k", "answered"), ("l", "renewed")]).await;
+        let [answered, renewed] = site.take_exactly("a?assign=by_key&lease=300").await;
+        let done = site.say(&answered, "done", json!({"result": {"payload": "result"}}));
+        assert!(timeout(20 * SECOND, done).await.is_err(), "the result waits");
+        for lease in [300, 300, 200] {
+            let renewal = site.say(&renewed, "renew", json!({"lease": lease}));
+            assert_eq!(timeout(SECOND, renewal).await.as_deref(), Ok("ok"));
+        }
+        let longer = site.say(&renewed, "renew", json!({"lease": 600}));
+        assert_ne!(timeout(SECOND, longer).await.as_deref(), Ok("ok"), "it is not stored yet");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -328,15 +328,11 @@ impl<Rt: Runtime> Job<Rt> {
     #[doc(hidden)]
     #[must_use]
     pub fn keep_for(&self, time: Duration) -> Option<Rt::Output<Result<(), Error>>> {
-        let settled = self.queue.keep(self.job.id, time)?;
+        let reply = self.queue.keep(self.job.id, time)?;
         let queue = Arc::clone(&self.queue);
-        let id = self.job.id;
         Some(Rt::try_run(async move {
-            match poll_fn(|cx| settled.poll(cx.waker())).await {
-                // An older node takes it for a late answer.
-                Err(_) if queue.poll_lost(id, None).is_pending() => Ok(()),
-                outcome => outcome,
-            }
+            let is_kept = poll_fn(|cx| reply.poll(cx.waker())).await;
+            if is_kept { Ok(()) } else { Err(queue.job_lost("the lease or the connection was lost since")) }
         }))
     }
 

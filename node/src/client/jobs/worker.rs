@@ -20,6 +20,7 @@ use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::Assign;
 use netchan_proto::{ChannelName, Holder, Instant, LogId, Offset, Record};
 
+use self::keep::StreamKeep;
 use self::leases::{Contact, Lease};
 pub use self::role::WorkerRole;
 use self::share::Share;
@@ -94,8 +95,7 @@ struct State {
     /// Jobs that were taken and not answered, by their ids.
     taken: BTreeMap<u64, Lease>,
     contact: Contact,
-    /// The time for which the node has stored that it keeps the jobs. `None` while another one is on its way.
-    stored_keep: Option<Duration>,
+    keep: StreamKeep,
     last_taken: u64,
     /// Tasks that wait for a job.
     asking: usize,
@@ -459,14 +459,16 @@ impl WorkQueue {
     /// As [`answer`](Self::answer), with a reply only if somebody waits for it.
     pub(crate) fn push_answer(&self, id: u64, message: JobMessage, settled: Option<Arc<Settled>>) {
         let mut state = lock(&self.state);
-        let Some(job) = state.taken.remove(&id).map(|lease| lease.job) else {
+        let Some(mut lease) = state.taken.remove(&id) else {
             drop(state);
             return self.say_lost(settled, "the lease or the connection was lost since");
         };
+        // A renewal that still waits is not needed any more.
+        lease.keep.reply(true);
         if matches!(message, JobMessage::Done(_) | JobMessage::Result(_)) {
             state.forget_repeated(message.answers());
         }
-        state.answers.push_back(Answer::new(message, Some(job), settled));
+        state.answers.push_back(Answer::new(message, Some(lease.job), settled));
         let driver = state.driver.take();
         drop(state);
         wake(driver);
@@ -488,7 +490,7 @@ impl WorkQueue {
         answers.into_iter().for_each(|settled| settled.send(Err(self.job_lost(why))));
     }
 
-    fn job_lost(&self, why: &str) -> Error {
+    pub(crate) fn job_lost(&self, why: &str) -> Error {
         let text = format!("the answer has no effect: {why}, and the job is given to another worker");
         Error::new(ErrorKind::JobLost, text).of(&self.name)
     }

@@ -13,6 +13,7 @@ use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED, contact_time};
 use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, Work};
 
+use super::keep::JobKeep;
 use super::{Answer, Attempt, State, WorkQueue, wake};
 use crate::wake::lock;
 
@@ -26,19 +27,19 @@ pub(super) struct Lease {
     /// The first tick after it was taken or renewed. The program's side has no clock.
     since: Option<Instant>,
     /// The program is told to stop. An answer is still sent, since the node may accept it.
-    is_lost: bool,
-    /// The time for which the job may run after the node has lost the worker, if that is not the contact time.
-    pub(super) keep: Duration,
+    pub(super) is_lost: bool,
+    pub(super) keep: JobKeep,
     watchers: Vec<Waker>,
 }
 
 impl Lease {
     pub(super) fn new(job: Attempt) -> Lease {
-        Lease { job, since: None, is_lost: false, keep: Duration::ZERO, watchers: Vec::new() }
+        Lease { job, since: None, is_lost: false, keep: JobKeep::default(), watchers: Vec::new() }
     }
 
     pub(super) fn set_lost(&mut self) {
         self.is_lost = true;
+        self.keep.reply(false);
         self.watchers.drain(..).for_each(Waker::wake);
     }
 
