@@ -39,8 +39,14 @@ const BURY_INTERVAL: Duration = Duration::from_secs(1);
 /// The group of workers and callers that name none.
 pub(crate) const DEFAULT_GROUP: &str = "workers";
 
-/// When each group has lost a worker that had jobs, and may come back.
-type LostWorkers = Mutex<BTreeMap<CursorKey, Instant>>;
+/// The last loss in each group of a worker that had jobs, and may come back.
+type LostWorkers = Mutex<BTreeMap<CursorKey, LostWorker>>;
+
+#[derive(Clone, Copy, Debug)]
+struct LostWorker {
+    at: Instant,
+    kept_until: Instant,
+}
 
 /// A group of workers, and those who wait for its answers.
 #[derive(Debug)]
@@ -211,7 +217,8 @@ impl JobGroup {
             state.workers.remove(&worker);
             state.group.leave(worker, may_return, now);
             if let Some(at) = state.group.lost_at(now) {
-                lock(&self.lost).insert(self.key.clone(), at);
+                let lost = LostWorker { at, kept_until: state.group.kept_until() };
+                lock(&self.lost).insert(self.key.clone(), lost);
             }
             state.version += 1;
             state.tell_callers(self.log.visible());

@@ -64,8 +64,7 @@ impl Group {
     fn hold(&mut self, worker: WorkerId, number: u64, now: Instant) -> Option<Assigned> {
         let (max_attempts, holds_any) = (self.workers.max_attempts(worker), self.holds_any(worker));
         let job = self.jobs.get_mut(&number)?;
-        // A worker without a limit is not told of losses. The one for HTTP is lost with its node, through no fault of its jobs.
-        let has_failed = job.has_failed || (job.loss.is_some() && max_attempts > 0);
+        let has_failed = job.has_failed || job.loss.is_some();
         let failures = job.failures.saturating_add(has_failed.into());
         let attempts_left = (max_attempts > 0).then(|| max_attempts.saturating_sub(failures));
         if job.loss == Some(Loss::Alone) && attempts_left == Some(0) {

@@ -42,7 +42,7 @@ impl Group {
     pub fn leave(&mut self, worker: WorkerId, may_return: bool, now: Instant) -> bool {
         let until = self.stopped_at(worker, now);
         let Some(gone) = self.workers.leave(worker) else { return false };
-        let is_to_blame = !self.is_stopping && gone.keep().is_zero();
+        let is_to_blame = !self.is_stopping && gone.counts_losses();
         let begun = gone.begun().map(|number| (number, is_to_blame));
         let held: Vec<(u64, bool)> = begun.chain(gone.queued().map(|number| (number, false))).collect();
         let mut are_lost = false;
@@ -70,7 +70,15 @@ impl Group {
     /// The value of [`RestoredAt::lost`](super::RestoredAt::lost) for a group that replaces this one. By key it can be in the future.
     #[must_use]
     pub fn lost_at(&self, now: Instant) -> Option<Instant> {
-        (now < self.lost_until).then(|| Instant(0).plus(self.lost_until.since(Instant(0).plus(RETURN_TIME))))
+        let stopped = Instant(0).plus(self.lost_until.since(Instant(0).plus(RETURN_TIME)));
+        // All jobs that were handed out before wait for this, so it leaves out the time for which only some are kept.
+        (now < self.lost_until).then(|| stopped.min(now.plus(KEY_CONTACT_TIME)))
+    }
+
+    /// The value of [`RestoredAt::kept_until`](super::RestoredAt::kept_until) for a group that replaces this one.
+    #[must_use]
+    pub fn kept_until(&self) -> Instant {
+        self.lost_until
     }
 
     /// The time from which others may have the jobs of a worker that is lost now.
@@ -230,7 +238,7 @@ impl Group {
             }
             self.fence(number, stopped_at);
             let reason = "the worker did not answer in time";
-            let is_to_blame = self.workers.keep(worker).is_zero();
+            let is_to_blame = self.workers.get(worker).is_some_and(Worker::counts_losses);
             self.take_away(worker, number, is_to_blame.then(|| (self.workers.max_attempts(worker), reason)));
         }
     }

@@ -28,6 +28,8 @@ pub struct RestoredAt {
     pub uptime: Duration,
     /// When the last of its workers was lost that had jobs, if that was since. See [`Group::lost_at`].
     pub lost: Option<Instant>,
+    /// The time until which the jobs of those workers are [kept](Group::set_keep). See [`Group::kept_until`].
+    pub kept_until: Instant,
     /// The group is only listed, so its jobs do not wait for workers that may come back.
     pub is_listed: bool,
 }
@@ -206,13 +208,16 @@ impl Group {
         }
     }
 
-    /// A lease may have been renewed until the node stopped, which was not stored. So its whole time counts from the start.
+    /// A lease may have been renewed until the node stopped, which was not stored. So its whole time counts from the start, or from
+    /// a later loss of its worker.
     fn keep_jobs(&mut self, notes: &[(u32, u64)], at: RestoredAt) {
         let mut until = at.now;
         for &(kind, value) in notes {
             if kind == KEEP_TIME {
                 let time = Duration::from_millis(value).saturating_add(RETURN_TIME);
-                until = at.now.plus(time.saturating_sub(at.uptime));
+                // The longest time may be that of an earlier worker, whose jobs are not these.
+                let after_loss = at.kept_until.min(at.now.plus(time));
+                until = at.now.plus(time.saturating_sub(at.uptime)).max(after_loss);
             } else if kind == KEPT_JOB
                 && let Some(number) = self.next.checked_add(value)
                 && let Some(mut open) = self.open.get(number)

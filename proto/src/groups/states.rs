@@ -38,10 +38,20 @@ impl Group {
     /// Notes what is to be stored of a job.
     pub(super) fn note(&mut self, number: u64) {
         if let Some(job) = self.jobs.get(&number).filter(|_| number < UNSTORED) {
-            let mut open = job.open();
-            open.loss.take_if(|_| self.is_stopping && matches!(job.state, State::Held { .. }));
+            let open = self.to_store(job);
             self.open.set(number..number + 1, open);
         }
+    }
+
+    /// The part of a job that is stored, without a loss that would be no failure of it.
+    pub(super) fn to_store(&self, job: &Job) -> Open {
+        let mut open = job.open();
+        if let State::Held { by, .. } = job.state
+            && (self.is_stopping || self.workers.max_attempts(by) == 0)
+        {
+            open.loss = None;
+        }
+        open
     }
 
     /// Has `number` handed out to whom it belongs.

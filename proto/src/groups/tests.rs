@@ -28,7 +28,7 @@ fn take_at(group: &mut Group, worker: WorkerId, end: u64, now: Instant) -> Vec<(
 impl Group {
     /// What is stored agrees with the jobs.
     fn check(&self) {
-        let known = self.jobs_in(..self.next).into_iter().map(|(number, job)| (number, job.open()));
+        let known = self.jobs_in(..self.next).into_iter().map(|(number, job)| (number, self.to_store(&job)));
         let open = self.open.runs().flat_map(|(range, open)| range.map(move |number| (number, open)));
         let behind: BTreeSet<u64> =
             self.keys.behind().filter(|number| !self.jobs.contains_key(number)).collect();

@@ -109,6 +109,12 @@ impl Worker {
         self.keep
     }
 
+    /// Returns true if an attempt has failed when this worker loses the job. The worker for HTTP, which has no limit, is lost with its
+    /// node, through no fault of its jobs.
+    pub(super) fn counts_losses(&self) -> bool {
+        self.max_attempts() > 0 && self.keep.is_zero()
+    }
+
     pub(super) fn max_attempts(&self) -> u32 {
         self.options.max_attempts
     }

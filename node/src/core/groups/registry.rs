@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use netchan_proto::groups::{Group, RestoredAt};
-use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{ChannelName, Offset, Timestamp};
 use netchan_store::{CursorError, Log, Store};
@@ -51,10 +50,12 @@ impl Groups {
         let stored = cursors.open_group(log, key, wall, may_take)?;
         let lost = {
             let mut lost = lock(&self.lost);
-            lost.retain(|_, since| at.now < since.plus(RETURN_TIME));
+            lost.retain(|_, lost| at.now < lost.kept_until);
             lost.get(key).copied()
         };
-        let restored = Group::restore(Assign::Any, stored.position, &stored.state, RestoredAt { lost, ..at });
+        let at =
+            lost.map_or(at, |lost| RestoredAt { lost: Some(lost.at), kept_until: lost.kept_until, ..at });
+        let restored = Group::restore(Assign::Any, stored.position, &stored.state, at);
         let mut group = restored.unwrap_or_else(|| Group::new(Assign::Any, stored.position));
         group.roll_back(stored.end);
         // After a reboot with a clock that is behind, the delays would begin anew at each opening until they are saved by this boot's clock.

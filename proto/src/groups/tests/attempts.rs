@@ -84,13 +84,22 @@ fn a_job_that_has_not_reached_its_worker_uses_no_attempt() {
 
 // NC-WRK-140
 #[test]
-fn a_crash_is_no_failure_for_a_worker_without_a_limit() {
-    let unlimited = || WorkerOptions { max_attempts: 0, ..options("a", 1) };
-    let mut group = Group::new(Assign::Any, Offset(0));
-    let a = group.join(unlimited());
-    assert_eq!(take(&mut group, a, 1), [(0, 1)]);
-    let mut group = restart(&group);
-    let a = group.join(unlimited());
-    assert_eq!(take_at(&mut group, a, 1, after(60)), [(0, 2)]);
-    assert_eq!(group.excused(0), 1);
+fn a_job_that_is_lost_with_a_worker_without_a_limit_has_not_failed_for_any_next_worker() {
+    let losses: [fn(&mut Group, WorkerId); 4] = [
+        |group, _| *group = restart(group),
+        |group, worker| lose(group, worker, NOW),
+        |group, worker| assert!(!group.leave(worker, false, NOW)),
+        |group, worker| group.handle_timeout(worker, after(10)),
+    ];
+    for max_attempts in [0, 1] {
+        for loss in losses {
+            let mut group = Group::new(Assign::Any, Offset(0));
+            let a = group.join(WorkerOptions { max_attempts: 0, ..options("a", 1) });
+            assert_eq!(take(&mut group, a, 1), [(0, 1)]);
+            loss(&mut group, a);
+            let b = group.join(WorkerOptions { max_attempts, ..options("b", 1) });
+            assert_eq!(take_at(&mut group, b, 1, after(60)), [(0, 2)]);
+            assert_eq!(group.excused(0), 1);
+        }
+    }
 }

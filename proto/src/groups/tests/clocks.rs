@@ -70,3 +70,35 @@ fn a_job_that_is_kept_waits_after_each_loss_of_its_worker() {
     comes_again_at(restored(&group, saved, saved, 0), 41);
     comes_again_at(group, 41);
 }
+
+// NC-WRK-130
+#[test]
+fn a_job_that_is_kept_holds_up_no_retry_when_its_group_is_opened_again() {
+    let keys = [(Offset(0), Some(7)), (Offset(1), Some(8))];
+    let mut group = Group::new(Assign::ByKey, Offset(0));
+    let worker = group.join(options("a", 2));
+    group.add(keys, Offset(2));
+    assert_eq!(take(&mut group, worker, 2), [(0, 1), (1, 1)]);
+    assert!(group.answer(worker, 1, 1, Answer::Later(Duration::from_secs(1)), NOW));
+    group.set_keep(worker, Duration::from_secs(3600));
+    let before_loss = group.save(NOW, moment(0, 1, 0));
+    group.leave(worker, true, NOW);
+    for saved in [before_loss, group.save(NOW, moment(0, 1, 0))] {
+        let Moment { wall, steady } = moment(60, 1, 60);
+        let at = RestoredAt {
+            now: after(60),
+            wall,
+            steady,
+            uptime: Duration::MAX,
+            lost: group.lost_at(NOW),
+            kept_until: group.kept_until(),
+            is_listed: false,
+        };
+        let mut group = Group::restore(Assign::ByKey, Offset(0), &saved, at).unwrap();
+        let other = group.join(options("b", 2));
+        group.add(keys, Offset(2));
+        assert_eq!(take_at(&mut group, other, 2, after(60)), [(1, 2)]);
+        assert_eq!(take_at(&mut group, other, 2, after(3600)), []);
+        assert_eq!(take_at(&mut group, other, 2, after(3601)), [(0, 2)]);
+    }
+}
