@@ -29,6 +29,8 @@ use crate::wake::Ready;
 
 /// Time after which the leases of jobs begin anew that took so long to be read.
 const LATE: Duration = Duration::from_millis(10);
+/// The longest that a confirmed answer waits for the caller's next job, with which it then shares a sync.
+const SHARE_TIME: Duration = Duration::from_millis(5);
 /// Bytes of results that wait for the disk, beyond which no more messages are taken in.
 const MAX_RESULTS: usize = 1 << 20;
 /// Messages that one turn handles.
@@ -113,6 +115,8 @@ struct Working {
     unconfirmed: Unconfirmed,
     /// It has got a stored call, or has brought a job from an earlier connection.
     may_have_calls: bool,
+    /// Its answers wait until the log is visible up to this offset, and no longer than until this time.
+    next_call: Option<(Offset, Instant)>,
     /// The number of its answers; of those that have taken effect durably; and of those that will have when the current job is done.
     answers: u64,
     settled: u64,
@@ -220,7 +224,8 @@ impl WorkStream {
                 let deadline = working.group.deadline(working.worker);
                 let bury_from = working.group.bury_from().filter(|_| working.settling.is_none());
                 let lease_end = deadline.filter(|at| working.begun_until(*at) == *at);
-                [lease_end, bury_from, working.unconfirmed.deadline()].into_iter().flatten().min()
+                let next_call = working.next_call.map(|(_, until)| until);
+                [lease_end, bury_from, next_call, working.unconfirmed.deadline()].into_iter().flatten().min()
             }
             _ => None,
         }
@@ -293,6 +298,7 @@ impl WorkStream {
             result_bytes: 0,
             unconfirmed: Unconfirmed::default(),
             may_have_calls: false,
+            next_call: None,
             answers: 0,
             settled: 0,
             settling: None,
@@ -558,6 +564,8 @@ impl Working {
                     if !self.group.stored(self.worker, attempt, result, shared.now) {
                         flow.push(&JobMessage::Late(number, answer));
                     }
+                    self.next_call
+                        .get_or_insert_with(|| (self.group.log().queued(), shared.now.plus(SHARE_TIME)));
                 }
                 Fate::ToStore(result) => self.store(result),
             }
@@ -594,6 +602,7 @@ impl Working {
             self.is_busy = is_busy;
             self.group.set_busy(self.worker, is_busy);
         }
+        let next_call = self.next_call.take();
         if self.settling.is_some() {
             return Ok(());
         }
@@ -602,14 +611,20 @@ impl Working {
         self.waits_for_output = shared.connection.is_output_full();
         let is_leaving = self.is_draining || self.is_dismissed || is_stopping;
         let wants_more = !is_leaving && !is_busy && !self.waits_for_output;
-        let has_jobs = wants_more && self.group.has_room(self.worker) && self.has_more_jobs()?;
+        let has_room = wants_more && self.group.has_room(self.worker);
+        let has_jobs = has_room && self.has_more_jobs()?;
         let truncated = (wants_more && std::mem::take(&mut self.must_skip)).then_some(self.truncated_before);
         let has_jobs = has_jobs || truncated.is_some();
         let is_finished = self.group.is_done() && !self.is_finished;
         let has_dead = self.group.has_dead(shared.now);
         let answers = self.unconfirmed.first_answer().map_or(self.answers, |first| first - 1);
-        if self.settled == answers && !has_jobs && !has_dead && !is_finished && !must_save {
-            return Ok(());
+        if !has_jobs && !has_dead && !is_finished && !must_save {
+            let is_coming =
+                |(end, until): &(Offset, Instant)| self.group.log().visible() < *end && shared.now < *until;
+            self.next_call = next_call.filter(|call| has_room && is_coming(call));
+            if self.settled == answers || self.next_call.is_some() {
+                return Ok(());
+            }
         }
         self.settling = Some(answers);
         self.ordered = shared.now;
