@@ -364,7 +364,18 @@ impl<Rt: Runtime> Node<Rt> {
         settings: Settings,
     ) -> Rt::Output<Result<Description, Error>> {
         let change = settings_change(target.as_ref(), settings);
-        self.request(change.map(|(remote, change)| (remote, Request::Change(change))), description)
+        let runtime = Arc::clone(&self.0);
+        Rt::try_run(async move {
+            let (remote, change) = change?;
+            let is_local = remote.is_none();
+            let request = Request::Change(change);
+            let kind = request.kind();
+            let replies = Arc::clone(&runtime).request(request, remote).await?;
+            if is_local {
+                Rt::spawn_blocking(move || runtime.begin_upkeep()).await?;
+            }
+            first(replies, description).map_err(|reply| unexpected(kind, &reply))
+        })
     }
 
     /// Deletes all records before an offset or a time, whatever the retention settings say. Receivers that

@@ -353,7 +353,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if self.has_storage() && !self.is_closing() { self.find().await } else { Ok(None) }
     }
 
-    /// A node with a directory of its own applies the limits of all channels once it sends, pushes or serves. Blocks.
+    /// A node with a directory of its own applies the limits of all channels once it sends, pushes, serves or changes settings. Blocks.
     pub(crate) fn begin_upkeep(&self) {
         if !self.settings.shared
             && let Some(store) = self.node().served_store()

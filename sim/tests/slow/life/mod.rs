@@ -75,9 +75,9 @@ impl Campaign {
     }
 }
 
-/// The last two aim at power cuts, whose losses meet some readers only seldom.
+/// Two further seeds aim at power cuts, whose losses meet some readers only seldom. In the last, a node only changes settings.
 static CAMPAIGN: LazyLock<Campaign> =
-    LazyLock::new(|| Campaign::of("--life", (0..100).chain([143, 323]), outcome));
+    LazyLock::new(|| Campaign::of("--life", (0..100).chain([143, 323, 694]), outcome));
 
 /// NC-APP-010, NC-APP-011, NC-APP-014, NC-APP-015, NC-APP-032
 #[test]
