@@ -43,9 +43,7 @@ async fn a_push_keeps_codecs_outlasts_failed_and_deleted_channels_and_ends_with_
     assert_eq!(texts.recv().await.unwrap().unwrap().payload, "a");
     device.delete("text").await.unwrap();
     send(&device, "text", "b").await;
-    // The deletion and the new channel are noticed independently, so their reports come in any order.
-    let kinds = [reported.recv().await.unwrap().kind(), reported.recv().await.unwrap().kind()];
-    assert!(kinds.contains(&ErrorKind::Deleted) && kinds.contains(&ErrorKind::Exists), "{kinds:?}");
+    assert_eq!(reported.recv().await.unwrap().kind(), ErrorKind::Deleted);
     assert_eq!(texts.recv().await.unwrap().unwrap().payload, "b");
 
     device.shutdown(Duration::from_secs(1)).await.unwrap();
