@@ -67,8 +67,10 @@ fn every_setting_can_be_made_after_typed_and_partitions() {
         ("PatternBuilder", "pattern_builder.rs"),
         ("WorkerBuilder", "worker/builder.rs"),
     ] {
+        // Hidden methods are for the connectors, which receive bytes.
+        let source = read(file).replace("#[doc(hidden)]\n    pub fn ", "");
         let own: BTreeSet<_> =
-            read(file).split("pub fn ").skip(1).map(name).filter(|it| !it.starts_with("open")).collect();
+            source.split("pub fn ").skip(1).map(name).filter(|it| !it.starts_with("open")).collect();
         let head = format!("settings! {{ {builder}:");
         let lists = settings.split(&head).skip(1).map(|list| list.split_once('}').unwrap().0);
         let forwarded: BTreeSet<_> = lists.flat_map(|list| list.trim().lines()).map(name).collect();
