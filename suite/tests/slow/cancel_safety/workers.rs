@@ -127,7 +127,10 @@ async fn answer<A: AsyncRuntime>(
         let lost = counts.cut("Job::lost", DropAfter::random_bounded(rng), A::future(job.lost())).await;
         assert!(lost.ready().is_none() && !job.is_lost());
     }
-    let answered = match rng.u8(..10) {
+    if let Some(kept) = job.keep_for(Duration::from_millis(rng.u64(1..20))) {
+        drop(counts.cut("Job::keep_for", DropAfter::random(rng), A::future(kept)).await);
+    }
+    let answered = match rng.u8(..11) {
         0 => return,
         1 => counts.cut("Job::failed", when, A::future(job.failed("once more"))).await,
         2 => {
@@ -147,6 +150,7 @@ async fn answer<A: AsyncRuntime>(
             done.lock().unwrap().jobs.insert(number);
             counts.cut("Job::give_up", when, A::future(job.give_up("no use"))).await
         }
+        7 => counts.cut("Job::retry_after", when, A::future(job.retry_after(Duration::ZERO))).await,
         _ => {
             done.lock().unwrap().jobs.insert(number);
             counts.cut("Job::done", when, A::future(job.done())).await
