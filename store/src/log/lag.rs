@@ -68,7 +68,7 @@ impl Log {
                 self.0.see_clock(now.time());
             }
         }
-        move |time| now.time().since(times.sent_at(time))
+        move |time| now.time().since(times.job_sent_at(time))
     }
 }
 

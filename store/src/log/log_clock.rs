@@ -387,10 +387,21 @@ impl LogClock {
 
     /// When the record with the time `time` was sent, by the clock as it is set now. An estimate for records from before a change.
     pub(super) fn sent_at(&self, time: Timestamp) -> Timestamp {
+        self.sent_despite(time, |_| true)
+    }
+
+    /// Like [`sent_at`](Self::sent_at), but it believes a pause of any length. To doubt one protects records, and would strand a job.
+    pub(super) fn job_sent_at(&self, time: Timestamp) -> Timestamp {
+        self.sent_despite(time, |change| {
+            change.is_measured || change.clock <= change.before.plus_nanos(MAX_PAUSE)
+        })
+    }
+
+    fn sent_despite(&self, time: Timestamp, counts: impl Fn(&ClockChange) -> bool) -> Timestamp {
         let later = self.changes.partition_point(|change| change.newest < time);
         let shown = later.checked_sub(1).map_or(time, |at| self.changes[at].clock_at(time));
         let mut is_measured = true;
-        self.changes[later..].iter().fold(shown, |sent, change| {
+        self.changes[later..].iter().filter(|change| counts(change)).fold(shown, |sent, change| {
             let ago = change.before.0.saturating_sub(sent.0).max(0);
             is_measured &= change.is_measured;
             let sent = change.clock.plus_nanos(ago.saturating_neg());
