@@ -142,6 +142,10 @@ impl ChannelSubscription {
         let is_wanted = |cursor: &&CursorState| !self.is_paused || cursor.commit.is_some();
         let Some(cursor) = self.cursor.as_ref().filter(is_wanted) else { return };
         let Ownership::Wanted { previous } = cursor.ownership else { return };
+        // Its reply takes the cursor. The node may handle two such requests in any order, and the later one would supersede the other.
+        if cursor.set_request.is_some() {
+            return;
+        }
         let (key, start, wait) = (self.cursor_key(&cursor.name), cursor.start, self.wait);
         let start = reconnect.start_before_wait(start);
         let take = CursorTake { key, start, make: previous == 0, wait, mine: previous };
