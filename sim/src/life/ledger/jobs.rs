@@ -46,6 +46,12 @@ impl Ledger {
         }
         let run = JobRun { program, attempt, began: now(), end: End::Open };
         let Some(earlier) = self.jobs.insert(place, run) else { return };
+        // A large job can take longer than its lease over a slow link. Only by key does a worker ask before it begins (docs/workers.md).
+        let route = Route { from: program, to: HUB };
+        let was_slow = self.happened(self.places[place].written, now(), |cause| route.is_slowed_by(cause));
+        if attempt < earlier.attempt && was_slow && self.plan.sharing != Sharing::ByKey {
+            return self.report.count("excuse: a slow link delivers an older attempt");
+        }
         if earlier.end != End::Failed {
             let excuse = self.excuse_repeat(place, &earlier);
             let state = if earlier.end == End::Open { "unfinished" } else { "finished" };
