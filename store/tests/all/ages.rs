@@ -211,7 +211,7 @@ fn a_delayed_job_ages_by_the_time_that_has_passed_also_if_the_clock_is_set_betwe
 // NC-DSK-196
 #[test]
 fn after_a_reboot_the_clock_tells_how_long_the_machine_was_off_unless_it_is_behind() {
-    for (clock, hours) in [(NOW + 3 * DAY, 48.0), (NOW + 501 * DAY, 12_000.0), (0, 0.0)] {
+    for (clock, hours) in [(NOW + 3 * DAY, 48.0), (0, 0.0)] {
         let mut machine = Machine::new(NOW);
         let job = machine.send_job();
         machine.set(NOW + DAY);
@@ -259,4 +259,16 @@ fn a_delayed_job_is_new_also_if_the_clock_is_set_within_a_burst() {
         machine.clocks.set_by.fetch_add(step, Ordering::Relaxed);
         assert_eq!(machine.hours_since(machine.send_job()), 0.0);
     }
+}
+
+// NC-DSK-196
+#[test]
+fn a_delayed_job_ages_while_the_machine_is_off_for_over_a_year() {
+    let mut machine = Machine::new(NOW);
+    let job = machine.send_job();
+    machine.store.close();
+    machine.clocks.boot.store(1, Ordering::Relaxed);
+    machine.set(NOW + 500 * DAY);
+    (machine.store, machine.log) = open_channel(&machine.disk, &machine.clocks);
+    assert_eq!(machine.hours_since(job), 12_000.0);
 }
