@@ -8,7 +8,8 @@ impl Selection {
     /// Returns true if all records of `gap` are known to be from [`until`](Self::until) on.
     #[doc(hidden)]
     pub async fn ends_before(&self, node: &Node, gap: &Error) -> bool {
-        let (Some(until), Some(target)) = (self.until, self.target_of_removal(gap)) else { return false };
+        let Some(until) = self.until else { return false };
+        let Some(target) = self.target_of_removal(gap) else { return false };
         matches!(unless_silent(None, is_after(node, &target, gap, until)).await, Some(Ok(true)))
     }
 }

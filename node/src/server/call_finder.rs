@@ -137,7 +137,8 @@ impl CallFinder {
             Ok(_) | Err(LogError::Sealed { .. }) => {}
             Err(error) => return Err(error_frame(error)),
         }
-        let (caller, from) = (first.id.caller, first.from);
+        let caller = first.id.caller;
+        let from = first.from;
         let (mut jobs, mut since) = (CallerJobs::new(asked), Timestamp(i64::MAX));
         let mut has_old_jobs = false;
         let mut see = |record: &Record, job: Option<Offset>| {

@@ -227,7 +227,8 @@ impl CallStream {
 
     /// Has a job find the calls that an earlier stream may have sent.
     fn search(&mut self, shared: &mut Shared) {
-        let (Some(calling), Some(first)) = (&self.calling, self.again.first().cloned()) else { return };
+        let Some(calling) = &self.calling else { return };
+        let Some(first) = self.again.first().cloned() else { return };
         let asked = self.again.iter().map(|call| call.id.number).collect();
         let id = calling.id;
         let (group, node) = (Arc::clone(&calling.group), shared.node.clone());

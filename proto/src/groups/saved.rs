@@ -89,7 +89,7 @@ const KEPT_JOB: u32 = 4;
 const FAILURES: u32 = 5;
 
 impl Group {
-    /// What has to survive a restart, besides the [position](Self::position). `moment` must not be before `now`.
+    /// Encodes the state that has to survive a restart, besides the [position](Self::position). `moment` must not be before `now`.
     #[must_use]
     pub fn save(&self, now: Instant, moment: impl Into<Moment>) -> Vec<u8> {
         let Moment { wall, steady } = moment.into();

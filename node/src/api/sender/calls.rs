@@ -19,6 +19,7 @@ use crate::client::jobs::{Closing, JobClient};
 use crate::client::publisher::Publisher;
 use crate::client::receiver::Wanted;
 use crate::core::groups::DEFAULT_GROUP;
+use crate::core::job_clock::later;
 use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
@@ -208,8 +209,7 @@ impl<T> Call<T> {
 
 /// The job with the time until which its result is awaited, so that the worker knows it.
 fn with_deadline(job: &Record, now: &Timestamp, timeout: Duration) -> Record {
-    let timeout = i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX);
-    with_header(job, DEADLINE, &now.plus_nanos(timeout).to_rfc3339())
+    with_header(job, DEADLINE, &later(*now, timeout).to_rfc3339())
 }
 
 fn start(
